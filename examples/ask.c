@@ -4,11 +4,16 @@
  *   ask serve      answers requests until its standard input ends
  *   ask TEXT...    sends each text as a request, and prints the reply
  *   ask            does both in one process, without Redis
+ *
+ * ASK_TIMEOUT_MS limits each wait; the default is 5000.
  */
 #include <ctype.h>
 #include <evbus.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+
+static int timeout_ms = 5000;
 
 /* Replies to text.upper with the text in capitals, or with an error if it is empty or too long. */
 static int on_request(evbus_sub *sub, evbus_event *request, void *user)
@@ -37,7 +42,7 @@ static int ask(evbus *bus, const char *text)
 {
     evbus_event *request = evbus_event_new("text.upper");
     int rc = evbus_event_set_bytes(request, text, strlen(text));
-    evbus_event *reply = rc < 0 ? NULL : evbus_request(bus, request, 5000);
+    evbus_event *reply = rc < 0 ? NULL : evbus_request(bus, request, timeout_ms);
     if (reply)
         printf("%s\n", evbus_event_data(reply, NULL));
     else
@@ -59,7 +64,7 @@ static int serve(evbus *bus, char **unused)
 {
     (void)unused;
     evbus_sub *sub = evbus_subscribe(bus, "text.upper", NULL, on_request, bus);
-    int rc = sub ? evbus_sub_wait(sub, 5000) : -1;
+    int rc = sub ? evbus_sub_wait(sub, timeout_ms) : -1;
     puts(rc == 0 ? "serving" : evbus_last_error());
     fflush(stdout);
     while (rc == 0 && getchar() != EOF)
@@ -93,14 +98,17 @@ int main(int argc, char **argv)
     int (*work)(evbus * bus, char **texts) = argc == 1                       ? both
                                              : strcmp(argv[1], "serve") == 0 ? serve
                                                                              : ask_all;
+    const char *limit = getenv("ASK_TIMEOUT_MS");
+    if (limit)
+        timeout_ms = atoi(limit);
     evbus *bus = open_bus(work != both);
-    if (!bus || (work != both && evbus_wait_connected(bus, 5000) != 0)) {
+    if (!bus || (work != both && evbus_wait_connected(bus, timeout_ms) != 0)) {
         fprintf(stderr, "%s\n", evbus_last_error());
         evbus_free(bus);
         return 1;
     }
     int failed = work(bus, argv + 1);
-    if (evbus_close(bus, 5000) < 0) { /* sends the last reply */
+    if (evbus_close(bus, timeout_ms) < 0) { /* sends the last reply */
         fprintf(stderr, "%s\n", evbus_last_error());
         failed = 1;
     }

@@ -67,7 +67,7 @@ int main(void)
     int rc = sub ? 0 : 1;
     for (size_t i = 0; rc == 0 && i < sizeof requests / sizeof requests[0]; i++)
         record(bus, requests[i][0], requests[i][1]);
-    if (rc != 0 || evbus_close(bus, 5000) < 0) { /* sends what waits in batches */
+    if (rc != 0 || evbus_close(bus, 30000) < 0) { /* sends what waits in batches */
         fprintf(stderr, "%s\n", evbus_last_error());
         rc = 1;
     }

@@ -155,7 +155,7 @@ int main(void)
             failed = publish(bus, "config.template.invalidated", id) < 0;
         else if (sscanf(line, "get %63s", id) == 1)
             printf("%s: %s\n", id, get(bus, id).text);
-    failed = failed || evbus_close(bus, 5000) < 0;
+    failed = failed || evbus_close(bus, 30000) < 0;
     if (failed)
         fprintf(stderr, "%s\n", evbus_last_error());
     for (size_t i = 0; i < sizeof subs / sizeof subs[0]; i++)

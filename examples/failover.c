@@ -1,16 +1,25 @@
 /*
  * failover.c - Redis Sentinels replace the master, and no event is lost. Run it twice: each process
  * publishes ten numbered events a second, checks that none of the other's numbers is missing, and
- * prints its bus's mode changes and gaps.
+ * prints its bus's mode changes and gaps. It ends after 600 events, or on SIGTERM.
  *
  *     export EVBUS_SENTINEL_HOSTS=10.0.0.1,10.0.0.2,10.0.0.3
  *     ./failover & ./failover
  *     redis-cli -h 10.0.0.1 -p 26379 SENTINEL FAILOVER mymaster
  */
 #include <evbus.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
+
+static volatile sig_atomic_t is_ending;
+
+static void on_sigterm(int number)
+{
+    (void)number;
+    is_ending = 1;
+}
 
 static int on_tick(evbus_sub *sub, evbus_event *event, void *user)
 {
@@ -18,7 +27,7 @@ static int on_tick(evbus_sub *sub, evbus_event *event, void *user)
     (void)sub;
     if (*last && number > 1 && number != *last + 1)
         printf("WRONG: %ld came after %ld\n", number, *last);
-    else if (!*last || number % 50 == 0)
+    else if (!*last || number % 20 == 0)
         printf("the other process is at %ld\n", number);
     *last = number;
     return 0;
@@ -33,17 +42,17 @@ static int on_news(evbus_sub *sub, evbus_event *event, void *user)
 }
 
 /* Publishing never waits. While there is no master, the bus keeps the events. */
-static int publish_ticks(evbus *bus, long count)
+static int publish_ticks(evbus *bus, long count, long *published)
 {
     const struct timespec pause = {.tv_nsec = 100000000};
     char number[24];
     int rc = 0;
-    for (long n = 1; n <= count && rc >= 0; n++) {
-        snprintf(number, sizeof number, "%ld", n);
+    while (*published < count && rc >= 0 && !is_ending) {
+        snprintf(number, sizeof number, "%ld", ++*published);
         rc = evbus_publish(bus, "demo.tick", number);
         nanosleep(&pause, NULL);
     }
-    return rc < 0 ? rc : evbus_flush(bus, 10000); /* until Redis has acknowledged all */
+    return rc < 0 ? rc : evbus_flush(bus, 30000); /* until Redis has acknowledged all */
 }
 
 static evbus *open_bus(void)
@@ -59,18 +68,19 @@ static evbus *open_bus(void)
 
 int main(int argc, char **argv)
 {
-    long last = 0, count = argc > 1 ? strtol(argv[1], NULL, 10) : 600;
+    long last = 0, published = 0, count = argc > 1 ? strtol(argv[1], NULL, 10) : 600;
     setvbuf(stdout, NULL, _IOLBF, 0);
+    signal(SIGTERM, on_sigterm);
     evbus *bus = open_bus();
     evbus_sub *subs[] = {evbus_subscribe(bus, "evbus.mode", NULL, on_news, NULL),
                          evbus_subscribe(bus, "evbus.gap", NULL, on_news, NULL),
                          evbus_subscribe(bus, "demo.tick", "echo=no", on_tick, &last)};
-    int rc = subs[0] && subs[1] && subs[2] ? publish_ticks(bus, count) : -1;
-    rc = rc < 0 ? rc : evbus_close(bus, 5000);
+    int rc = subs[0] && subs[1] && subs[2] ? publish_ticks(bus, count, &published) : -1;
+    rc = rc < 0 ? rc : evbus_close(bus, 30000);
     if (rc < 0)
         fprintf(stderr, "%s\n", evbus_last_error());
     else
-        printf("published %ld, acknowledged %lld, failovers %lld\n", count,
+        printf("published %ld, acknowledged %lld, failovers %lld\n", published,
                (long long)evbus_stat(bus, "acked"), (long long)evbus_stat(bus, "failovers"));
     for (size_t i = 0; i < sizeof subs / sizeof subs[0]; i++)
         evbus_unsubscribe(subs[i]);

@@ -46,7 +46,7 @@ static void on_timer(evutil_socket_t fd, short what, void *user)
     if (app->ticks == TICKS) {
         event_del(app->timer);
         /* evbus_close() would wait for this loop. */
-        if (evbus_close_async(app->bus, 1000, on_closed, app) < 0)
+        if (evbus_close_async(app->bus, 30000, on_closed, app) < 0)
             fail(app);
         return;
     }

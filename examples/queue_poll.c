@@ -86,7 +86,7 @@ int main(void)
     evbus_sub *sub = evbus_queue_subscribe(queue, ">", NULL, 0);
     if (sub)
         serve(bus, queue);
-    int rc = !sub || evbus_flush(bus, 2000) < 0; /* fails unless Redis has all events */
+    int rc = !sub || evbus_flush(bus, 30000) < 0; /* fails unless Redis has all events */
     if (rc)
         fprintf(stderr, "%s\n", evbus_last_error());
     print_waiting(queue);

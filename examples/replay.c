@@ -1,12 +1,15 @@
 /*
  * replay.c - prints the events in the history of the Redis that EVBUS_REDIS_URL names, and exits
- * after a second without events.
+ * when it has reached the end and a second has passed without events.
  *
  *   replay         starts at the oldest event
  *   replay FILE    saves its position in FILE, and resumes after that position on the next run
  */
 #include <evbus.h>
 #include <stdio.h>
+#include <string.h>
+
+enum { IDLE_MS = 1000, TIMEOUT_MS = 30000 };
 
 /* Starts after the saved position, or at the oldest event if there is none. */
 static void where_to_begin(const char *path, char *option, size_t room)
@@ -33,6 +36,19 @@ static void note(const char *path, const char *position)
         perror(fresh);
 }
 
+/* The position of the newest stored event; "" if there is none. */
+static int find_end(evbus *bus, char *end, size_t room)
+{
+    evbus_list *list = evbus_history(bus, "limit=1", TIMEOUT_MS);
+    if (!list)
+        return -1;
+    const char *position =
+        evbus_list_count(list) ? evbus_event_position(evbus_list_at(list, 0)) : NULL;
+    snprintf(end, room, "%s", position ? position : "");
+    evbus_list_free(list);
+    return 0;
+}
+
 static evbus *open_bus(void)
 {
     evbus_config *config = evbus_config_new();
@@ -47,20 +63,24 @@ static evbus *open_bus(void)
 int main(int argc, char **argv)
 {
     const char *path = argc > 1 ? argv[1] : NULL;
-    char option[80];
+    char option[80], end[64] = "";
     evbus_event *event;
     evbus *bus = open_bus();
     evbus_queue *queue = evbus_queue_open(bus, "full=lag"); /* bounded, and loses nothing */
     where_to_begin(path, option, sizeof option);
     evbus_sub *gaps = evbus_queue_subscribe(queue, "evbus.gap", NULL, 0); /* reports lost events */
     evbus_sub *sub = evbus_queue_subscribe(queue, ">", option, 0);
-    int rc = gaps && sub && evbus_wait_connected(bus, 5000) == 0 ? 0 : 1;
+    int rc = gaps && sub && evbus_wait_connected(bus, TIMEOUT_MS) == 0 ? 0 : 1;
+    if (rc == 0 && find_end(bus, end, sizeof end) != 0)
+        rc = 1;
     if (rc != 0)
         fprintf(stderr, "%s\n", evbus_last_error());
-    while (rc == 0 && evbus_queue_next(queue, 1000, &event, NULL) == 1) {
+    int at_end = !end[0] || strcmp(option + strlen("from="), end) == 0;
+    while (rc == 0 && evbus_queue_next(queue, at_end ? IDLE_MS : TIMEOUT_MS, &event, NULL) == 1) {
         const char *position = evbus_event_position(event), *data = evbus_event_data(event, NULL);
         printf("%s %s %s\n", position ? position : "-", evbus_event_type(event), data ? data : "-");
         note(path, position);
+        at_end = at_end || (position && strcmp(position, end) == 0);
         evbus_event_unref(event);
     }
     evbus_unsubscribe(sub);

@@ -174,8 +174,8 @@ static int run_coordinator(const evbus_config *config)
     evbus_sub *tasks = evbus_subscribe(bus, "task.created", "leader=coordinator away=last poll=yes",
                                        one_cycle, NULL);
     if (changes && tasks) {
-        sigwait(&ends, &number);     /* the bus works meanwhile, with Redis or without */
-        rc = evbus_close(bus, 5000); /* another coordinator leads at once */
+        sigwait(&ends, &number);          /* the bus works meanwhile, with Redis or without */
+        rc = evbus_close(bus, SETTLE_MS); /* another coordinator leads at once */
     }
     if (rc < 0)
         fprintf(stderr, "%s\n", evbus_last_error());
@@ -194,6 +194,7 @@ static int run_coordinator(const evbus_config *config)
 /* ---- the API gateway ---- */
 
 static int rate = 200, seconds = 6;
+static bool expects_outage; /* the demonstration kills Redis after half of the tasks */
 
 /* The first of `count` new ids, or -1: the database is full. */
 static int take_ids(int count)
@@ -248,6 +249,13 @@ static void print_latency(const char *what, bool hybrid, int first, int count)
     free(us);
 }
 
+static void await_outage(const evbus *bus)
+{
+    int64_t until_us = now_us() + SETTLE_MS * INT64_C(1000);
+    while (evbus_mode(bus) == EVBUS_MODE_HYBRID && now_us() < until_us)
+        sleep_until_us(now_us() + 1000);
+}
+
 static int run_gateway(const evbus_config *config)
 {
     int count = rate * seconds, first = take_ids(count);
@@ -264,6 +272,8 @@ static int run_gateway(const evbus_config *config)
     int64_t start_us = now_us();
     for (int i = 0; i < count; i++) {
         sleep_until_us(start_us + (int64_t)i * 1000000 / rate);
+        if (expects_outage && i == count / 2)
+            await_outage(bus);
         create_task(bus, first + i);
     }
     evbus_close(bus, SETTLE_MS);
@@ -334,6 +344,9 @@ static pid_t start(const struct role *role, const char *name)
     evbus_config *config = evbus_config_new();
     if (evbus_config_set(config, "bus.name", name) != 0 ||
         evbus_config_set(config, "reconnect.backoff.max", "100ms") != 0 ||
+        evbus_config_set(config, "redis.connect.timeout", "30s") != 0 || /* for a busy machine */
+        evbus_config_set(config, "redis.ping.timeout", "30s") != 0 ||
+        evbus_config_set(config, "lease.ttl", "60s") != 0 ||
         evbus_config_set(config, "redis.path", demo.socket) != 0)
         fprintf(stderr, "%s\n", evbus_last_error());
     else
@@ -381,6 +394,14 @@ static bool await_leader(void)
     return atomic_load(&db->led) > 0;
 }
 
+/* Until the gateway has created this task, or has had ample time for it. */
+static void await_task(int id)
+{
+    int64_t until_us = now_us() + (SETTLE_MS + seconds * INT64_C(1000)) * 1000;
+    while (id >= 0 && !atomic_load(&db->tasks[id].created_us) && now_us() < until_us)
+        sleep_until_us(now_us() + 1000);
+}
+
 static int run_demo(void)
 {
     static const char *const names[] = {"coordinator-1", "coordinator-2", "coordinator-3"};
@@ -394,11 +415,13 @@ static int run_demo(void)
         fprintf(stderr, "no coordinator leads (is redis-server installed?)\n");
         return 1;
     }
+    expects_outage = true;
     pid_t gateway = start(&roles[1], "api-gateway");
-    sleep_until_us(now_us() + (int64_t)seconds * 500000);
+    await_task(rate * seconds / 2 - 1);
     printf("Redis is killed, and comes back in %d s\n", AWAY_S);
     kill_redis();
     sleep_until_us(now_us() + AWAY_S * 1000000);
+    await_task(rate * seconds / 2);
     start_redis();
     waitpid(gateway, &status, 0);
     for (int i = 0; i < COUNT; i++)

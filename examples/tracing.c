@@ -113,7 +113,7 @@ int main(void)
     evbus_sub *orders = evbus_subscribe(bus, "order.paid", "deliver=inline", on_order, bus);
     evbus_sub *invoices = evbus_subscribe(bus, "invoice.*", "deliver=inline", on_invoice, NULL);
     int rc = orders && invoices ? evbus_publish(bus, "order.paid", "{\"id\":7}") : -1;
-    rc = rc < 0 ? rc : evbus_close(bus, 5000);
+    rc = rc < 0 ? rc : evbus_close(bus, 30000);
     if (rc < 0)
         fprintf(stderr, "%s\n", evbus_last_error());
     evbus_unsubscribe(orders);

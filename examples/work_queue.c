@@ -49,9 +49,9 @@ static int work(evbus *bus)
 {
     int number;
     sigset_t ends;
-    evbus_sub *jobs = evbus_subscribe(bus, "job", "group=workers size=2", do_job, NULL);
     evbus_sub *letters = evbus_subscribe(bus, "job.dead", NULL, give_up, NULL);
-    int rc = jobs && letters ? evbus_sub_wait(jobs, 10000) : evbus_last_code();
+    evbus_sub *jobs = evbus_subscribe(bus, "job", "group=workers size=2", do_job, NULL);
+    int rc = jobs && letters ? evbus_sub_wait(jobs, 30000) : evbus_last_code();
     if (rc == 0) {
         printf("ready\n");
         fflush(stdout);
@@ -59,7 +59,7 @@ static int work(evbus *bus)
         sigaddset(&ends, SIGTERM);
         sigaddset(&ends, SIGINT);
         sigwait(&ends, &number);
-        rc = evbus_close(bus, 10000); /* hands unstarted jobs to the other workers */
+        rc = evbus_close(bus, 30000); /* hands unstarted jobs to the other workers */
     }
     evbus_unsubscribe(jobs);
     evbus_unsubscribe(letters);
@@ -69,12 +69,12 @@ static int work(evbus *bus)
 static int submit(evbus *bus, int count)
 {
     char json[64];
-    int rc = evbus_wait_connected(bus, 10000); /* now it knows which types have groups */
+    int rc = evbus_wait_connected(bus, 30000); /* now it knows which types have groups */
     for (int n = 1; n <= count && rc >= 0; n++) {
         snprintf(json, sizeof json, "{\"n\":%d%s}", n, n == 4 ? ",\"broken\":true" : "");
         rc = evbus_publish(bus, "job", json);
     }
-    return rc < 0 ? rc : evbus_flush(bus, 10000);
+    return rc < 0 ? rc : evbus_flush(bus, 30000);
 }
 
 static evbus *open_bus(void)
