@@ -6,5 +6,7 @@
 char *http_ask(int port, const char *line);
 /* The answer has both texts. */
 void http_expect(int port, const char *line, const char *status, const char *part);
+/* Asks until the answer has this text. */
+void http_await(int port, const char *line, const char *part);
 
 #endif

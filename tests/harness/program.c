@@ -69,6 +69,44 @@ struct program *program_start(const char *input, char *const argv[])
     return program;
 }
 
+static bool is_among(const char *word, const char *const *words)
+{
+    while (*words && strcmp(*words, word) != 0)
+        words++;
+    return *words != NULL;
+}
+
+struct program *program_start_tool(const char *input, char *const argv[])
+{
+    enum { WORDS = 48 };
+    static const char *const waiting[] = {"cancel",  "dead",     "doctor", "durables", "groups",
+                                          "health",  "history",  "jobs",   "leaders",  "pub",
+                                          "request", "services", NULL};
+    static const char *const others[] = {"bench", "config", "help", "reply",
+                                         "stats", "sub",    "tail", NULL};
+    char *words[WORDS] = {0};
+    bool has_command = false;
+    for (int count = 0; *argv; argv++) {
+        ck_assert_int_lt(count, WORDS - 3);
+        words[count++] = *argv;
+        if (!has_command && is_among(*argv, waiting)) {
+            words[count++] = "-W";
+            words[count++] = "60s";
+        }
+        has_command = has_command || is_among(*argv, waiting) || is_among(*argv, others);
+    }
+    return program_start(input, words);
+}
+
+void program_set_patience(void)
+{
+    setenv("EVBUS_REDIS_CONNECT_TIMEOUT", "30s", 1);
+    setenv("EVBUS_REDIS_PING_TIMEOUT", "30s", 1);
+    setenv("EVBUS_REQUEST_TIMEOUT", "30s", 1);
+    setenv("EVBUS_CLOSE_TIMEOUT", "30s", 1);
+    setenv("EVBUS_LEASE_TTL", "60s", 1);
+}
+
 static char *read_file(const char *path)
 {
     FILE *file = fopen(path, "re");

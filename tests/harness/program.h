@@ -16,6 +16,12 @@ struct program {
 const char *program_built(const char *name); /* the path of what make has built: one at a time */
 /* argv ends with NULL; a name without a slash is looked up in PATH. `input` NULL: none. */
 struct program *program_start(const char *input, char *const argv[]);
+/* The same for the evbus tool. A command that waits for Redis gets -W 60s, which a -W in `argv`
+ * overrides. */
+struct program *program_start_tool(const char *input, char *const argv[]);
+/* Sets variables that give the buses of programs the timeouts of patient_config(), and leases of a
+ * minute. They make a bus use Redis, so each program must also be given the test's server. */
+void program_set_patience(void);
 /* Waits until its standard output (error) has `text`; the test ends if that does not come. */
 void program_expect_out(struct program *program, const char *text);
 void program_expect_err(struct program *program, const char *text);

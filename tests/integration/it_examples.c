@@ -1,6 +1,7 @@
 /* it_examples.c - the example programs, the demo, and the documents that speak of them. */
 #include "harness/bus.h"
 #include "harness/child.h"
+#include "harness/http.h"
 #include "harness/program.h"
 #include "harness/sentinel.h"
 #include "harness/suite.h"
@@ -34,6 +35,13 @@ static struct program *shell(const char *script)
 {
     char *argv[] = {"sh", "-c", (char *)script, NULL};
     return run(0, NULL, argv);
+}
+
+/* For the programs that are started next. */
+static void use_server(const struct server *server)
+{
+    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    program_set_patience();
 }
 
 static char *read_text(const char *path)
@@ -99,7 +107,7 @@ START_TEST(queue_poll_and_redis)
 {
     struct server *server = server_start(NULL);
     char command[512];
-    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    use_server(server);
     snprintf(command, sizeof command, "mkfifo %s/fifo && exec %s <>%s/fifo", suite_folder(),
              program_built("queue_poll"), suite_folder()); /* an input that never ends */
     char *argv[] = {"sh", "-c", command, NULL};
@@ -153,7 +161,7 @@ START_TEST(reminders)
     ck_assert_str_eq(program->out, "Dear customer, basket anna is still waiting.\n");
     program_free(program);
     struct server *server = server_start(NULL);
-    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    use_server(server);
     argv[0] = (char *)program_built("reminders");
     program = program_start(NULL, argv);
     struct wait wait = wait_for(20000);
@@ -188,7 +196,7 @@ static void publish_and_flush(evbus *bus, const char *type, const char *first, c
 {
     ck_assert_int_gt(evbus_publish(bus, type, first), 0);
     ck_assert_int_gt(evbus_publish(bus, type, second), 0);
-    ck_assert_int_eq(evbus_flush(bus, 10000), 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(10000)), 0);
 }
 
 /* What was published before it began; what came since it ran last; what is gone is told. */
@@ -198,7 +206,7 @@ START_TEST(replay)
     evbus *bus = server_bus(server, NULL);
     char place[256];
     snprintf(place, sizeof place, "%s/place", suite_folder());
-    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    use_server(server);
     publish_and_flush(bus, "t.a", "1", "2");
     expect_replay(NULL, "t.a 1\nt.a 2\n");
     expect_replay(place, "t.a 1\nt.a 2\n");
@@ -234,12 +242,17 @@ START_TEST(cache_invalidation)
     struct child child[PROCESSES];
     const char *const words[] = {program_built("cache_invalidation"), NULL};
     int refills = 0;
-    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    use_server(server);
     setenv("EVBUS_CLAIM_PREFIX", "aiponge:locks:", 1);
-    for (int i = 0; i < PROCESSES; i++)
+    for (int i = 0; i < PROCESSES; i++) {
+        char address[32];
+        int port = server_free_port();
+        snprintf(address, sizeof address, "127.0.0.1:%d", port);
+        setenv("EVBUS_HTTP_LISTEN", address, 1);
         child_start(&child[i], words);
-    for (int i = 0; i < PROCESSES; i++)
-        until_line(&child[i], "ready", "");
+        until_line(&child[i], "ready", ""); /* with or without Redis */
+        http_await(port, "GET /health/ready", "\"connected\":true");
+    }
     fputs("drop welcome\n", child[0].to);
     fflush(child[0].to);
     for (int i = 0; i < PROCESSES; i++)
@@ -265,7 +278,7 @@ START_TEST(cache_invalidation_in_outages)
     struct server *server = server_plan(false, NULL);
     struct child child;
     char first[100];
-    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    use_server(server);
     setenv("EVBUS_LOG_STDERR", "no", 1);
     setenv("EVBUS_RECONNECT_BACKOFF_MAX", "200ms", 1);
     setenv("EVBUS_HISTORY_ENABLED", "no", 1); /* each outage is a gap */
@@ -347,7 +360,7 @@ END_TEST
 START_TEST(batch_analytics_and_redis)
 {
     struct server *server = server_start(NULL);
-    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    use_server(server);
     setenv("EVBUS_KEY_PREFIX", "aiponge:", 1);
     expect_analytics("analytics.events.batch of 5\nalice login\nbob login\nalice song.play\n"
                      "alice song.stop\nbob logout\n");
@@ -367,63 +380,82 @@ static struct program *start_worker(const char *crash)
     return program;
 }
 
-/* Three do jobs, one of them dies over its third, and nobody can do the fourth. */
+/* One worker dies over its third job, the next takes over, and nobody can do the fourth. They run
+ * one after the other, because the short group.reclaim would let one take the other's jobs. */
 START_TEST(work_queue)
 {
     enum { JOBS = 40 };
     struct server *server = server_start(NULL);
-    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    use_server(server);
     setenv("EVBUS_REDIS_PING_INTERVAL", "200ms", 1);
     setenv("EVBUS_GROUP_RECLAIM", "500ms", 1);
     setenv("EVBUS_RECONNECT_BACKOFF_MAX", "200ms", 1);
     setenv("EVBUS_GROUP_RETRY_DELAY", "10ms", 1);
     setenv("EVBUS_GROUP_RETRIES", "1", 1);
-    struct program *crashing = start_worker("crash"), *one = start_worker(NULL);
+    struct program *crashing = start_worker("crash");
     char *argv[] = {(char *)program_built("work_queue"), "submit", "40", NULL};
     program_free(run(0, NULL, argv));
     ck_assert_int_eq(program_end(crashing), 7);
-    struct program *two = start_worker(NULL);
+    struct program *one = start_worker(NULL);
     program_expect_out(one, "given up {\"n\":4,\"broken\":true}: its handler failed");
     struct wait wait = wait_for(20000);
     while (server_command(server, "XLEN evbus:group:{0}:workers:evbus:events:job") != 0 &&
            wait_more(&wait))
         ;
     program_signal(one, SIGTERM);
-    program_signal(two, SIGTERM);
     ck_assert_int_eq(program_end(one), 0);
-    ck_assert_int_eq(program_end(two), 0);
     for (int n = 1; n <= JOBS; n++) {
         char done[32];
         snprintf(done, sizeof done, "done {\"n\":%d}", n);
-        if (n != 4 && !strstr(crashing->out, done) && !strstr(one->out, done) &&
-            !strstr(two->out, done))
+        if (n != 4 && !strstr(crashing->out, done) && !strstr(one->out, done))
             ck_abort_msg("nobody has done %d", n);
     }
-    contains(strstr(one->out, "(another try)") ? one->out : two->out, "(another try)");
+    contains(one->out, "(another try)");
     program_free(crashing);
     program_free(one);
-    program_free(two);
     server_free(server);
 }
 END_TEST
+
+/* Waits until the program has printed `text` once more. */
+static void expect_another(struct program *program, const char *text)
+{
+    program_expect_out(program, "");
+    size_t before = strlen(program->out);
+    for (struct wait wait = wait_for(20000); !strstr(program->out + before, text);) {
+        ck_assert_msg(wait_more(&wait), "no further \"%s\" in: %.1500s", text, program->out);
+        program_expect_out(program, "");
+    }
+}
 
 /* Two of them, while the master is replaced: neither misses a number of the other. */
 START_TEST(failover)
 {
     struct sentinels all;
     struct program *program[2];
-    char *argv[] = {(char *)program_built("failover"), "100", NULL};
+    char *argv[] = {(char *)program_built("failover"), "100000", NULL};
     sentinels_start(&all, SENTINELS_MANUAL);
     setenv("EVBUS_SENTINEL_HOSTS", all.hosts, 1);
+    setenv("EVBUS_FAILOVER_WINDOW", "60s", 1);
+    program_set_patience();
     for (int i = 0; i < 2; i++)
         program[i] = program_start(NULL, argv);
     for (int i = 0; i < 2; i++)
         program_expect_out(program[i], "the other process is at ");
     sentinels_fail_over(&all);
+    for (int i = 0; i < 2; i++)
+        program_expect_out(program[i], "is the master now");
+    for (int i = 0; i < 2; i++)
+        expect_another(program[i], "the other process is at ");
     for (int i = 0; i < 2; i++) {
+        char summary[80];
+        program_signal(program[i], SIGTERM);
         ck_assert_int_eq(program_end(program[i]), 0);
-        contains(program[i]->out, "is the master now");
-        contains(program[i]->out, "published 100, acknowledged 100, failovers 1\n");
+        contains(program[i]->out, "\npublished ");
+        int count = atoi(strstr(program[i]->out, "\npublished ") + strlen("\npublished "));
+        snprintf(summary, sizeof summary, "published %d, acknowledged %d, failovers 1\n", count,
+                 count);
+        contains(program[i]->out, summary);
         ck_assert_msg(!strstr(program[i]->out, "WRONG"), "%s", program[i]->out);
         program_free(program[i]);
     }
@@ -433,6 +465,7 @@ END_TEST
 
 START_TEST(ask_alone)
 {
+    setenv("ASK_TIMEOUT_MS", "60000", 1);
     char *argv[] = {(char *)program_built("ask"), NULL};
     struct program *program = run(0, NULL, argv);
     ck_assert_str_eq(program->out, "HELLO\n");
@@ -445,7 +478,8 @@ START_TEST(ask_another_process)
 {
     struct server *server = server_start(NULL);
     char command[512];
-    setenv("EVBUS_REDIS_PATH", server->socket, 1);
+    use_server(server);
+    setenv("ASK_TIMEOUT_MS", "60000", 1);
     char *asks[] = {(char *)program_built("ask"), "hello", "", "you", NULL};
     struct program *program = run(1, NULL, asks);
     contains(program->out, "no responder: no responder subscribes to text.upper\n");
@@ -467,10 +501,10 @@ END_TEST
 START_TEST(ask_without_redis)
 {
     setenv("EVBUS_REDIS_PATH", "/nonexistent/socket", 1);
-    setenv("EVBUS_REDIS_CONNECT_TIMEOUT", "100ms", 1);
+    setenv("ASK_TIMEOUT_MS", "100", 1);
     char *argv[] = {(char *)program_built("ask"), "hello", NULL};
     struct program *program = run(1, NULL, argv);
-    contains(program->err, "no connection to Redis within 5000 ms");
+    contains(program->err, "no connection to Redis within 100 ms");
     program_free(program);
 }
 END_TEST

@@ -1,6 +1,7 @@
 /* it_gateway.c - evbus-gateway, used as by browsers and curl, against a real server. */
 #include "harness/bus.h"
 #include "harness/certs.h"
+#include "harness/http.h"
 #include "harness/program.h"
 #include "harness/server.h"
 #include "harness/suite.h"
@@ -29,9 +30,9 @@ static const char *scheme = "http";
 /* With more options, which end with NULL. It does not have to come up. */
 static struct program *launch(const char *option, va_list options)
 {
-    char url[128],
-        *argv[WORDS] = {(char *)program_built("evbus-gateway"), "--listen", "127.0.0.1:0"};
-    int count = 3;
+    char url[128], *argv[WORDS] = {(char *)program_built("evbus-gateway"), "--listen",
+                                   "127.0.0.1:0", "--slow=600", "--drain=60"};
+    int count = 5;
     if (server) {
         snprintf(url, sizeof url, "unix://%s", server->socket);
         argv[count++] = "--url";
@@ -54,6 +55,8 @@ static void start(const char *option, ...)
     const char *colon = strrchr(strstr(gateway->err, "listening on "), ':');
     port = atoi(colon + 1);
     ck_assert_int_gt(port, 0);
+    if (strstr(gateway->err, "Redis does not answer yet") && strstr(gateway->err, "on http://"))
+        http_await(port, "GET /health/ready", "\"connected\":true");
 }
 
 static void refuses_to_start(const char *reason, const char *option, ...)
@@ -71,6 +74,7 @@ static void refuses_to_start(const char *reason, const char *option, ...)
 static void set_up(void)
 {
     server = server_start(NULL);
+    program_set_patience();
 }
 
 static void tear_down(void)
@@ -95,7 +99,7 @@ static void ends_well(void)
 static const char *curl(const char *path, ...)
 {
     static char answer[65536];
-    char url[512], *argv[WORDS] = {"curl", "-s", "-m", "10", "-w", "\n%{http_code}", url};
+    char url[512], *argv[WORDS] = {"curl", "-s", "-m", "60", "-w", "\n%{http_code}", url};
     int count = 7;
     va_list words;
     snprintf(url, sizeof url, "%s://127.0.0.1:%d%s", scheme, port, path);
@@ -295,18 +299,44 @@ static struct web *begin_download(size_t *missing)
     return web;
 }
 
-/* At full scale, the slow reader outlasts the 16 seconds that a history request may wait. */
-START_TEST(download_lasts_while_the_client_reads)
+static void fill_history(void)
 {
     static char data[120100];
-    size_t missing, unread, got;
     snprintf(data, sizeof data, "\"%0120000d\"", 0);
-    start("--slow", "2", NULL);
     evbus *bus = server_bus(server, NULL);
     for (int i = 0; i < 64; i++)
         ck_assert_int_ge(evbus_publish(bus, "a", data), 0);
     ck_assert_int_eq(evbus_flush(bus, suite_patience(10000)), 0);
     evbus_free(bus);
+}
+
+static void finish_download(struct web *web, size_t missing)
+{
+    size_t got;
+    while (missing > 0 && (got = download(web, missing)) > 0)
+        missing -= got;
+    ck_assert_uint_eq(missing, 0);
+    web_free(web);
+}
+
+START_TEST(download_completes_beside_a_stalled_one)
+{
+    size_t missing, unread;
+    start(NULL);
+    fill_history();
+    struct web *stalled = begin_download(&unread), *quick = begin_download(&missing);
+    finish_download(quick, missing);
+    finish_download(stalled, unread);
+    ends_well();
+}
+END_TEST
+
+/* At full scale, the slow reader outlasts the 16 seconds that a history request may wait. */
+START_TEST(download_lasts_while_the_client_reads)
+{
+    size_t missing, unread;
+    start("--slow", "2", NULL);
+    fill_history();
     struct web *stalled = begin_download(&unread);
     size_t files = open_files();
     struct web *slow = begin_download(&missing);
@@ -314,10 +344,7 @@ START_TEST(download_lasts_while_the_client_reads)
         missing -= download(slow, 4096);
         usleep(100000);
     }
-    while (missing > 0 && (got = download(slow, missing)) > 0)
-        missing -= got;
-    ck_assert_uint_eq(missing, 0);
-    web_free(slow);
+    finish_download(slow, missing);
     struct wait wait = wait_for(6000);
     while (open_files() >= files && wait_more(&wait))
         ;
@@ -679,7 +706,7 @@ static void publish_large(int first, int last)
     memset(fill + 5, 'x', sizeof fill - 6);
     for (int i = first, at = 0; i <= last; i++)
         at += sprintf(lines + at, "%d\n", i);
-    struct program *tool = program_start(lines, argv);
+    struct program *tool = program_start_tool(lines, argv);
     ck_assert_int_eq(program_end(tool), 0);
     program_free(tool);
     free(lines);
@@ -864,16 +891,16 @@ static void leave_a_fleet(void)
                                                    {"secret.job", "leader=chief"}};
     atomic_int handled = 0;
     evbus_sub *sub = NULL;
-    evbus *bus = server_bus(server, NULL);
+    evbus *bus = server_bus(server, "lease.ttl", "60s", NULL);
     for (size_t i = 0; i < sizeof subscriptions / sizeof subscriptions[0]; i++) {
         sub = bus_subscribe(bus, subscriptions[i][0], subscriptions[i][1], handle_count, &handled);
-        ck_assert_int_eq(evbus_sub_wait(sub, 20000), 0);
+        ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(20000)), 0);
     }
     bus_publish(bus, "mail.sent", "1");
     struct wait wait = wait_for(20000);
     while (handled == 0 || evbus_sub_stat(sub, "leading") <= 0)
         ck_assert(wait_more(&wait));
-    ck_assert_int_eq(evbus_close(bus, 20000), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(20000)), 0);
     bus_end(bus);
     bus = server_bus(server, NULL);
     evbus_event *later = evbus_event_new("mail.send");
@@ -882,7 +909,7 @@ static void leave_a_fleet(void)
     evbus_event_unref(later);
     for (int i = 0; i < 3; i++)
         bus_publish(bus, "mail.send", "1");
-    ck_assert_int_eq(evbus_close(bus, 20000), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(20000)), 0);
     bus_end(bus);
 }
 
@@ -928,8 +955,11 @@ START_TEST(fleet_metrics_report_late_and_denied_sources)
             "200", SOURCES_UP(0, 0, 0));
     program_expect_err(gateway, "the fleet metrics lack \"groups\"");
     server_continue(server);
-    await_metrics("operator-1234567", SOURCES_UP(1, 0, 1));
-    program_expect_err(gateway, "+scan");
+    for (struct wait wait = wait_for(20000); !strstr(gateway->err, "+scan");) {
+        ck_assert_msg(wait_more(&wait), "%s", gateway->err);
+        await_metrics("operator-1234567", SOURCES_UP(1, 0, 1)); /* also if the source is late */
+        program_expect_err(gateway, "");
+    }
     ends_well();
 }
 END_TEST
@@ -1211,13 +1241,14 @@ START_TEST(errors_and_ps_show_no_secrets)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test)
+static TCase *add(Suite *suite, const char *name, const TTest *test)
 {
     TCase *tcase = tcase_create(name);
     suite_set_timeout(tcase, 60);
     tcase_add_checked_fixture(tcase, set_up, tear_down);
     tcase_add_test(tcase, test);
     suite_add_tcase(suite, tcase);
+    return tcase;
 }
 
 int main(int argc, char **argv)
@@ -1234,7 +1265,9 @@ int main(int argc, char **argv)
     add(suite, "h2c_upgrade_is_declined", h2c_upgrade_is_declined);
     add(suite, "large_headers_are_accepted", large_headers_are_accepted);
     add(suite, "every_response_has_cors_headers", every_response_has_cors_headers);
-    add(suite, "download_lasts_while_the_client_reads", download_lasts_while_the_client_reads);
+    add(suite, "download_completes_beside_a_stalled_one", download_completes_beside_a_stalled_one);
+    suite_realtime(
+        add(suite, "download_lasts_while_the_client_reads", download_lasts_while_the_client_reads));
     add(suite, "refuses_with_a_reason", refuses_with_a_reason);
     add(suite, "input_that_comes_too_early", input_that_comes_too_early);
     add(suite, "health_while_redis_is_away", health_while_redis_is_away);

@@ -1,6 +1,8 @@
 /* it_gateway_streams.c - the gateway's event streams and WebSocket clients: ids, gaps and bursts. */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/http.h"
+#include "harness/process.h"
 #include "harness/program.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -32,16 +34,21 @@ static void start_gateway(const char *option, ...)
                          "--set",
                          "cluster.patterns=yes",
                          "--set",
-                         (char *)sharding};
-    int count = 9;
+                         (char *)sharding,
+                         "--slow=600",
+                         "--drain=60"};
+    int count = 11;
     va_list options;
     va_start(options, option);
     for (; option; option = va_arg(options, const char *))
         argv[count++] = (char *)option;
     va_end(options);
+    program_set_patience();
     gateway = program_start(NULL, argv);
     program_expect_err(gateway, "listening on ");
     port = atoi(strrchr(strstr(gateway->err, "listening on "), ':') + 1);
+    if (strstr(gateway->err, "Redis does not answer yet") && (!server || server->pid))
+        http_await(port, "GET /health/ready", "\"connected\":true");
 }
 
 static void stop_gateway(void)
@@ -331,7 +338,7 @@ START_TEST(unstored_events_arrive_during_a_replay)
     struct reader reader, live;
     int stored = 0, unstored = 0;
     start_server(NULL);
-    start_gateway("--slow", "600", "--queue-events", "2048", NULL);
+    start_gateway("--queue-events", "2048", NULL);
     connect_new(&reader, "n.*");
     disconnect(&reader);
     publish(1, STORED);
@@ -546,10 +553,10 @@ START_TEST(burst_loses_nothing_beside_a_stalled_client)
     char stats[80];
     int lost = 0, had = 0;
     start_server(NULL);
-    start_gateway("--slow", "600", NULL);
+    start_gateway(NULL);
     struct web *stalled = subscribe("n.*"), *quick = subscribe("n.*");
     connect_new(&reader, "n.*");
-    program_signal(gateway, SIGSTOP);
+    process_suspend(gateway->pid);
     for (int i = 1; i <= EVENTS; i++) {
         snprintf(stats, sizeof stats, "%d", i);
         bus_publish(publisher, "n.0", stats);
@@ -608,12 +615,13 @@ START_TEST(debug_log_follows_clients)
 }
 END_TEST
 
-static void add(Suite *suite, const TTest *test, int variants)
+static TCase *add(Suite *suite, const TTest *test, int variants)
 {
     TCase *tcase = tcase_create(test->name);
     suite_set_timeout(tcase, 60);
     tcase_add_loop_test(tcase, test, 0, variants);
     suite_add_tcase(suite, tcase);
+    return tcase;
 }
 
 int main(int argc, char **argv)
@@ -635,7 +643,8 @@ int main(int argc, char **argv)
     add(suite, gap_of_the_bus_reaches_those_concerned, 1);
     add(suite, late_refusal_is_reported, 2);
     add(suite, event_too_large_for_a_replay_is_a_gap, 1);
-    add(suite, burst_loses_nothing_beside_a_stalled_client, 1);
+    /* A burst may last five seconds, and its client may pause for one. */
+    suite_realtime(add(suite, burst_loses_nothing_beside_a_stalled_client, 1));
     add(suite, debug_log_follows_clients, 1);
     return suite_run(suite, argc, argv);
 }

@@ -30,7 +30,7 @@ static void begin(const char *lines, const char *text, const char *key, const ch
     warning = text;
     server = server_start(lines);
     bus = server_bus(server, "bus.name", "worker", "workers", "2", "redis.ping.interval", "100ms",
-                     key, value, NULL);
+                     "lease.ttl", "60s", key, value, NULL);
     evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
     expect_connected(bus, SOON);
 }
@@ -80,9 +80,10 @@ static void expect_services(char *name, const char *out, const char *err)
 {
     char sharding[40];
     snprintf(sharding, sizeof sharding, "cluster.sharding=%s", server_sharding());
+    program_set_patience();
     struct program *tool =
-        program_start(NULL, (char *[]){(char *)program_built("evbus"), "-u", server->url, "-X",
-                                       sharding, "services", "--wait", "30s", name, NULL});
+        program_start_tool(NULL, (char *[]){(char *)program_built("evbus"), "-u", server->url, "-X",
+                                            sharding, "services", "--wait", "30s", name, NULL});
     ck_assert_int_eq(program_end(tool), 0);
     ck_assert_msg(strstr(tool->out, out) && strstr(tool->err, err), "%s%s", tool->out, tool->err);
     program_free(tool);
@@ -256,7 +257,7 @@ END_TEST
 START_TEST(standby_is_healthy)
 {
     begin(NULL, "", NULL, NULL);
-    evbus *old = server_bus(server, NULL);
+    evbus *old = server_bus(server, "lease.ttl", "60s", NULL);
     evbus_sub *holder = bus_subscribe(old, "a", "durable=d", handle_count, &handled);
     ck_assert_int_eq(evbus_sub_wait(holder, suite_patience(SOON)), 0);
     evbus_sub *sub = bus_subscribe(bus, "a", "durable=d", handle_count, &handled);
@@ -310,7 +311,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("health");
     TCase *tests = tcase_create("health");
-    tcase_set_timeout(tests, 120);
+    suite_set_timeout(tests, 60);
     tcase_add_test(tests, refused_group_connection_degrades);
     tcase_add_test(tests, lack_of_descriptors_degrades);
     tcase_add_test(tests, pattern_groups_need_no_descriptors);

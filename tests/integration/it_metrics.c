@@ -4,6 +4,7 @@
 #include "harness/http.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <evbus_test.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +26,7 @@ static void setup(void)
     snprintf(listen_at, sizeof listen_at, "127.0.0.1:%d", port);
     bus = server_bus(server, "http.listen", listen_at, "bus.name", "shop", "event.max.bytes",
                      "1KiB", "reconnect.backoff", "1ms", "reconnect.backoff.max", "50ms",
-                     "redis.ping.interval", "100ms", "redis.ping.timeout", "1s", NULL);
+                     "redis.ping.interval", "100ms", NULL);
     other = server_bus(server, "reconnect.backoff.max", "50ms", NULL);
     atomic_store(&handled, 0);
     bus_subscribe(bus, "task.*", "scope=redis", handle_count, &handled);
@@ -73,6 +74,10 @@ START_TEST(disconnect)
         server_stop(server);
     else
         server_kill(server);
+    for (struct wait wait = wait_for(SOON);
+         _i && evbus_mode(bus) != EVBUS_MODE_DEGRADED && wait_more(&wait);)
+        ck_assert_int_ge(evbus_clock_advance(5000, NULL, NULL),
+                         0); /* until redis.ping.timeout has passed */
     expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
     expect_value("disconnects_total", "", 1);
     expect_value("disconnects_by_reason_total", "reason=\"io\"", !_i);

@@ -19,6 +19,7 @@ static void setup(void)
 {
     server = server_plan(true, NULL);
     server_run(server);
+    program_set_patience();
 }
 
 static void teardown(void)
@@ -99,6 +100,17 @@ static void set_redis_of(const char *prefix)
     set(name, "zkp");
 }
 
+/* The other coordinators would wait for the expiry that they know, so they are notified. */
+static void expire_lease(void)
+{
+    static const char script[] =
+        "redis.call('HSET', redis.call('KEYS', '*leader:{0}:coordinator')[1], 'until', 1) "
+        "local waiting = redis.call('KEYS', '*leader-waiting:{0}:coordinator')[1] "
+        "for _, channel in ipairs(redis.call('ZRANGE', waiting, 0, -1)) do "
+        "redis.call('PUBLISH', channel, 'lease coordinator') end";
+    ck_assert_msg(server_command(server, "EVAL %s 0", script) == 0, "%s", server_error());
+}
+
 /* Three coordinators and a gateway: one coordinator leads, GET /health tells which, and another one
  * follows when it is killed. */
 START_TEST(scheduler)
@@ -113,7 +125,6 @@ START_TEST(scheduler)
     snprintf(database, sizeof database, "%s/tasks", suite_folder());
     set_redis_of("COORDINATOR");
     set_redis_of("API_GATEWAY");
-    set("COORDINATOR_LEASE_TTL", "2s");
     set("COORDINATOR_LOG_LEVEL", "debug");
     set("COORDINATOR_METRICS_PREFIX", "zkp");
     set("COORDINATOR_METRICS_NAMES",
@@ -139,6 +150,7 @@ START_TEST(scheduler)
     program_end(leader->program);
     program_free(leader->program);
     leader->program = NULL;
+    expire_lease();
     ck_assert(until(one_leads, coordinators, SOON));
     schedule_tasks(database);
     for (int i = 0; i < PODS; i++) {

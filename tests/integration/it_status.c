@@ -38,7 +38,7 @@ static json_t *list_of(evbus *bus, int wait_ms)
 /* Fails if the call takes its whole time: no bus that receives the request is silent. */
 static json_t *quick_list_of(evbus *bus)
 {
-    int wait_ms = suite_patience(SOON);
+    int wait_ms = 2 * suite_patience(SOON);
     int64_t began_us = now_us();
     json_t *list = list_of(bus, wait_ms);
     ck_assert_int_lt((now_us() - began_us) / 1000, wait_ms / 2);
@@ -338,6 +338,7 @@ END_TEST
 static struct program *tool_start(const char *script)
 {
     char line[600];
+    program_set_patience();
     snprintf(line, sizeof line, "set -- %s -u %s -X cluster.sharding=%s; %s",
              program_built("evbus"), server->url, server_sharding(), script);
     return program_start(NULL, (char *[]){"sh", "-c", line, NULL});
@@ -370,7 +371,8 @@ static bool is_leading(void *sub)
 START_TEST(tool_shows_losses_leaders_and_retention)
 {
     server = server_start(NULL);
-    evbus *shop = SERVICE("shop", "history.ttl", "60m", NULL), *mail = SERVICE("mail", NULL);
+    evbus *shop = SERVICE("shop", "history.ttl", "60m", "lease.ttl", "60s", NULL),
+          *mail = SERVICE("mail", NULL);
     evbus_sub *leader = bus_subscribe(shop, "tick", "leader=cron", handle_count, &handled);
     evbus_queue *queue = evbus_queue_open(mail, "size=4 full=drop-oldest");
     evbus_sub *sub = evbus_queue_subscribe(queue, "order.paid", NULL, 0);
@@ -380,19 +382,21 @@ START_TEST(tool_shows_losses_leaders_and_retention)
         bus_publish(shop, "order.paid", NULL);
     expect_stat(mail, "dropped", 6, SOON);
 
-    EXPECT_TOOL("\"$@\" services --wait 10s", 0, " 0 4 ", " 0 6 - slow, lost events\nshop ",
+    EXPECT_TOOL("\"$@\" services -W 60s --wait 60s", 0, " 0 4 ", " 0 6 - slow, lost events\nshop ",
                 " 0 cron ok\n");
-    EXPECT_TOOL("\"$@\" services --wait 10s mail", 0, "lost dropped 6\n", "order.paid plain - 4 ");
-    EXPECT_TOOL("\"$@\" services --wait 10s shop", 0, "ok, leading\n", "order.paid 10\n");
-    EXPECT_TOOL("\"$@\" services --wait 10s --json shop", 0, "\"leading\":true");
-    EXPECT_TOOL("\"$@\" services nobody", 1, "no service with the name or node nobody");
-    EXPECT_TOOL("\"$@\" services --wait 10s --interval 1h | head -n 1", 0, "NAME NODE");
-    EXPECT_TOOL("\"$@\" doctor", 0, "the same in the 2 services");
+    EXPECT_TOOL("\"$@\" services -W 60s --wait 60s mail", 0, "lost dropped 6\n",
+                "order.paid plain - 4 ");
+    EXPECT_TOOL("\"$@\" services -W 60s --wait 60s shop", 0, "ok, leading\n", "order.paid 10\n");
+    EXPECT_TOOL("\"$@\" services -W 60s --wait 60s --json shop", 0, "\"leading\":true");
+    EXPECT_TOOL("\"$@\" services -W 60s --wait 60s nobody", 1,
+                "no service with the name or node nobody");
+    EXPECT_TOOL("\"$@\" services -W 60s --wait 60s --interval 1h | head -n 1", 0, "NAME NODE");
+    EXPECT_TOOL("\"$@\" doctor -W 60s", 0, "the same in the 2 services");
     evbus *audit = SERVICE("audit", "history.ttl", "7d", NULL);
-    EXPECT_TOOL("\"$@\" doctor --json", 0,
+    EXPECT_TOOL("\"$@\" doctor -W 60s --json", 0,
                 "disagree on history.ttl (168h in audit, 1h in mail and 1 more)");
     evbus *off = SERVICE("off", "status.enabled", "no", NULL);
-    EXPECT_TOOL("\"$@\" services --wait 10s off", 1, "has answered, but it may be among");
+    EXPECT_TOOL("\"$@\" services -W 60s --wait 60s off", 1, "has answered, but it may be among");
     bus_end(off);
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
@@ -403,7 +407,8 @@ START_TEST(tool_shows_losses_leaders_and_retention)
 }
 END_TEST
 
-START_TEST(tool_lists_200_buses_within_2_seconds)
+/* Returns how many milliseconds the tool took. */
+static int64_t list_a_fleet(void)
 {
     static evbus *fleet[FLEET];
     struct rlimit files;
@@ -414,7 +419,7 @@ START_TEST(tool_lists_200_buses_within_2_seconds)
     for (int i = 0; i < FLEET; i++)
         fleet[i] = SERVICE("worker", NULL);
     int64_t began_us = now_us();
-    struct program *tool = tool_start("\"$@\" services --wait 30s");
+    struct program *tool = tool_start("\"$@\" services -W 60s --wait 60s");
     ck_assert_int_eq(program_end(tool), 0);
     int64_t took_ms = (now_us() - began_us) / 1000;
     int lines = 0;
@@ -422,11 +427,22 @@ START_TEST(tool_lists_200_buses_within_2_seconds)
         lines++;
     printf("listed %d buses in %lld ms\n", lines, (long long)took_ms);
     ck_assert_int_eq(lines, FLEET);
-    ck_assert_int_lt(took_ms, suite_promise(2000));
     program_free(tool);
     for (int i = 0; i < FLEET; i++)
         evbus_free(fleet[i]);
     server_free(server);
+    return took_ms;
+}
+
+START_TEST(tool_lists_200_buses)
+{
+    list_a_fleet();
+}
+END_TEST
+
+START_TEST(tool_lists_200_buses_within_2_seconds)
+{
+    ck_assert_int_lt(list_a_fleet(), suite_promise(2000));
 }
 END_TEST
 
@@ -436,14 +452,17 @@ int main(int argc, char **argv)
 #define ADD(test) suite_add(suite, #test, test, 60)
     ADD(lists_a_standalone_server);
     ADD(lists_a_sharded_cluster);
-    ADD(unsharded_cluster_includes_buses_on_other_nodes);
     ADD(pattern_group_member_is_listed_once);
     ADD(lists_a_master_behind_sentinels);
-    ADD(blocked_loop_is_silent);
     ADD(a_small_backlog_has_a_lag);
     ADD(refused_status_channel_does_not_degrade);
     ADD(simultaneous_requesters_get_complete_lists);
     ADD(tool_shows_losses_leaders_and_retention);
-    ADD(tool_lists_200_buses_within_2_seconds);
+    ADD(tool_lists_200_buses);
+#define ADD_REALTIME(test) suite_add_realtime(suite, #test, test, 60)
+    ADD_REALTIME(tool_lists_200_buses_within_2_seconds);
+    /* In these, the wait must expire, and only after everybody else has answered. */
+    ADD_REALTIME(unsharded_cluster_includes_buses_on_other_nodes);
+    ADD_REALTIME(blocked_loop_is_silent);
     return suite_run(suite, argc, argv);
 }

@@ -109,11 +109,12 @@ static const struct {
     const char *steps, *setting;
     const char *line; /* part of the only line; NULL: no output */
 } programs[] = {
+    /* Real time: at exit, the library waits only half a second for its loop to count these. */
+    {"outbox exit", NULL, "11 events were dropped unsent when the bus ended (Redis: "},
     {"queue size=10", NULL, "1 event was dropped from the full backlog of the queue for t"},
     {"abort queue size=10", NULL, "1 event was dropped from the full backlog"},
     {"outbox", "EVBUS_OUTBOX_EVENTS=10",
      "1 event was dropped because the outbox was full (Redis: "},
-    {"outbox exit", NULL, "11 events were dropped unsent when the bus ended (Redis: "},
     {"outbox", NULL, NULL},         /* an outage, and freeing */
     {"queue size=100", NULL, NULL}, /* unsubscribing */
     {"queue size=10 full=drop-oldest", NULL, NULL},
@@ -203,12 +204,16 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("stderr");
     TCase *tests = tcase_create("stderr");
     suite_set_timeout(tests, 60);
-    tcase_add_loop_test(tests, only_unexpected_drops_are_written, 0,
+    tcase_add_loop_test(tests, only_unexpected_drops_are_written, 1,
                         sizeof programs / sizeof programs[0]);
     tcase_add_test(tests, reused_descriptor_is_left_alone);
     tcase_add_loop_test(tests, unwritable_descriptor_neither_blocks_nor_kills, 0, 4);
     tcase_add_test(tests, socket_gets_the_line);
     tcase_add_test(tests, file_at_its_size_limit_does_not_kill);
+    suite_add_tcase(suite, tests);
+    tests = suite_realtime(tcase_create("realtime"));
+    suite_set_timeout(tests, 60);
+    tcase_add_loop_test(tests, only_unexpected_drops_are_written, 0, 1);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }

@@ -19,6 +19,7 @@ static struct server *server;
 static void start_server(void)
 {
     server = server_start(NULL);
+    program_set_patience();
 }
 
 static void end_server(void)
@@ -27,20 +28,22 @@ static void end_server(void)
     server = NULL;
 }
 
-/* evbus -s SOCKET WORD...; the socket only when there is a server. */
+/* evbus -s SOCKET WORD...; without a server, nothing listens on the socket. */
 static struct program *start_words(const char *input, const char *word, va_list words)
 {
     char *argv[WORDS] = {(char *)program_built("evbus")};
+    char absent[128];
     int count = 1;
-    if (server) {
+    snprintf(absent, sizeof absent, "%s/nobody", suite_folder());
+    if (strcmp(word, "--version") != 0) { /* it must come first */
         argv[count++] = "-s";
-        argv[count++] = server->socket;
+        argv[count++] = server ? server->socket : absent;
     }
     for (; word; word = va_arg(words, const char *)) {
         ck_assert_int_lt(count, WORDS - 1);
         argv[count++] = (char *)word;
     }
-    return program_start(input, argv);
+    return program_start_tool(input, argv);
 }
 
 static struct program *start(const char *input, const char *word, ...)
@@ -185,11 +188,16 @@ START_TEST(connects_by_prefixed_variables)
 {
     struct server *theirs = server_start(NULL);
     setenv("COORDINATOR_REDIS_PATH", theirs->socket, 1);
+    program_set_patience();
+    char *tool = (char *)program_built("evbus");
     struct program *sub =
-        start(NULL, "--env-prefix", "COORDINATOR_", "sub", "-v", "-C", "1", "task.*", NULL);
+        program_start_tool(NULL, (char *[]){tool, "--env-prefix", "COORDINATOR_", "sub", "-v", "-C",
+                                            "1", "task.*", NULL});
     expect_listening(sub);
     struct program *pub =
-        run(0, NULL, "pub", "--env-prefix", "COORDINATOR_", "--wait", "task.created", NULL);
+        program_start_tool(NULL, (char *[]){tool, "pub", "--env-prefix", "COORDINATOR_", "--wait",
+                                            "task.created", NULL});
+    ck_assert_int_eq(program_end(pub), 0);
     contains(pub->out, "acked, 1 receiver  ");
     ck_assert_str_eq(pub->err, "");
     program_free(pub);
@@ -447,15 +455,26 @@ START_TEST(timeouts)
 }
 END_TEST
 
-START_TEST(no_redis)
+/* The first attempt to connect, and the first note about it, must come before -W has expired. */
+START_TEST(no_redis_is_explained_in_time)
 {
-    char path[128];
-    snprintf(path, sizeof path, "%s/nobody", suite_folder());
-    struct program *program = run(3, NULL, "-s", path, "pub", "-W", "1500ms", "a", NULL);
+    struct program *program = run(3, NULL, "pub", "-W", "1500ms", "a", NULL);
     contains(program->err, "cannot connect to Redis within 1.5 s: ");
     contains(program->err, "No such file");
     program_free(program);
-    program = run(3, NULL, "-s", path, "health", "-W", "0", NULL);
+    program = run(27, NULL, "sub", "-W", "1500ms", "a", NULL);
+    contains(program->err, "Redis is unreachable, still trying");
+    contains(program->err, "within 1.5 s; Redis is unreachable: ");
+    program_free(program);
+}
+END_TEST
+
+START_TEST(no_redis)
+{
+    struct program *program = run(3, NULL, "pub", "-W", "100ms", "a", NULL);
+    contains(program->err, "cannot connect to Redis within 0.1 s: ");
+    program_free(program);
+    program = run(3, NULL, "health", "-W", "0", NULL);
     contains(program->out, "status   degraded");
     program_free(program);
     program = run(3, NULL, "-X", "bus.mode=local-only", "pub", "a", NULL);
@@ -465,9 +484,8 @@ START_TEST(no_redis)
     program = run(3, NULL, "-X", "bus.mode=local-only", "health", NULL);
     contains(program->out, "redis    none: ");
     program_free(program);
-    program = run(27, NULL, "-s", path, "sub", "-W", "1500ms", "a", NULL);
-    contains(program->err, "Redis is unreachable, still trying");
-    contains(program->err, "within 1.5 s; Redis is unreachable: ");
+    program = run(27, NULL, "sub", "-W", "100ms", "a", NULL);
+    contains(program->err, "within 0.1 s; Redis is unreachable: ");
     program_free(program);
 }
 END_TEST
@@ -483,17 +501,20 @@ START_TEST(healthy)
     json_decref(health);
     program_free(program);
     /* The environment says where, flags win. */
-    char *alone[] = {(char *)program_built("evbus"), "health", "-W", "10", NULL, NULL, NULL};
+    char *alone[] = {(char *)program_built("evbus"), "health", "-W", "60", NULL, NULL, NULL};
     setenv("EVBUS_REDIS_PATH", server->socket, 1);
     program = program_start(NULL, alone);
     ck_assert_int_eq(program_end(program), 0);
     program_free(program);
     alone[3] = "0";
     alone[4] = "-p";
-    alone[5] = "1";
+    char port[8], address[32];
+    snprintf(port, sizeof port, "%d", server_free_port());
+    snprintf(address, sizeof address, "127.0.0.1:%s,", port);
+    alone[5] = port;
     program = program_start(NULL, alone);
     ck_assert_int_eq(program_end(program), 3);
-    contains(program->out, "127.0.0.1:1,");
+    contains(program->out, address);
     program_free(program);
 }
 END_TEST
@@ -568,24 +589,26 @@ static void start_guarded_server(void)
     server = server_start("requirepass sesame\nuser guest on nopass +@all ~* &*\n"
                           "user bob on >pw +@all -@dangerous ~* resetchannels "
                           "&evbus:events:ok.* &evbus:inbox:*");
+    program_set_patience();
 }
 
 START_TEST(secrets_stay_secret)
 {
-    char path[64], line[512] = "";
+    char path[64], line[512] = "", url[64];
+    snprintf(url, sizeof url, "redis://bob:canary@127.0.0.1:%d", server_free_port());
     struct program *program =
         run(2, NULL, "-u", "redis://bob:canary@127.0.0.1:99999/", "health", NULL);
     ck_assert_ptr_null(strstr(program->err, "canary"));
     program_free(program);
-    program = start(NULL, "-a", "canary", "-X", "redis.password=canary", "-u",
-                    "redis://bob:canary@127.0.0.1:1", "sub", "a", NULL);
+    program =
+        start(NULL, "-a", "canary", "-X", "redis.password=canary", "-u", url, "sub", "a", NULL);
     program_expect_err(program, "still trying");
     snprintf(path, sizeof path, "/proc/%d/cmdline", (int)program->pid);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     ssize_t length = read(fd, line, sizeof line - 1);
     ck_assert_int_gt(length, 0);
     close(fd);
-    ck_assert_ptr_nonnull(memmem(line, (size_t)length, "@127.0.0.1:1", 12));
+    ck_assert_ptr_nonnull(memmem(line, (size_t)length, strchr(url, '@'), strlen(strchr(url, '@'))));
     ck_assert_ptr_null(memmem(line, (size_t)length, "canary", 6));
     program_signal(program, SIGTERM);
     ck_assert_int_eq(program_end(program), 0);
@@ -861,7 +884,7 @@ START_TEST(input_and_output_errors_are_reported)
     static const char *const cases[][2] = {
         {"evbus config dump >/dev/full", "cannot write to standard output: No space left"},
         {"evbus pub -W 30s --wait x >&-", "cannot write to standard output: Bad file"},
-        {"evbus services -W 30s --wait 1ms --watch --json >/dev/full",
+        {"evbus services -W 30s --wait 30s --watch --json >/dev/full",
          "cannot write to standard output"},
         {"evbus pub -W 30s -l x <&-", "cannot read standard input, line 1: Bad file"},
         {"evbus pub -W 30s --bytes --file / x", "cannot read /: Is a directory"},
@@ -911,14 +934,26 @@ START_TEST(works_as_pid_1)
 }
 END_TEST
 
-START_TEST(full_redis_is_named)
+static void fill_redis(void)
 {
     program_free(run(0, NULL, "pub", "x", NULL));
     ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory 1"), 0);
+}
+
+START_TEST(full_redis_is_named)
+{
+    fill_redis();
     struct program *program = run(1, NULL, "doctor", NULL);
     contains(program->out, "FAILED   connected, but Redis is out of memory");
     program_free(program);
-    program = run(27, NULL, "pub", "-W", "2s", "x", NULL);
+}
+END_TEST
+
+/* The tool must connect and get the refusal before -W has expired. */
+START_TEST(full_redis_is_named_at_the_timeout)
+{
+    fill_redis();
+    struct program *program = run(27, NULL, "pub", "-W", "2s", "x", NULL);
     contains(program->err, "2 s: Redis is out of memory");
     program_free(program);
 }
@@ -964,13 +999,14 @@ static void plain_environment(void)
         unsetenv(names[i]);
 }
 
-static void add(Suite *suite, const char *name, const TTest *test, SFun setup)
+static TCase *add(Suite *suite, const char *name, const TTest *test, SFun setup)
 {
     TCase *tcase = tcase_create(name);
     suite_set_timeout(tcase, 60);
     tcase_add_checked_fixture(tcase, setup, setup ? end_server : NULL);
     tcase_add_test(tcase, test);
     suite_add_tcase(suite, tcase);
+    return tcase;
 }
 
 int main(int argc, char **argv)
@@ -992,6 +1028,8 @@ int main(int argc, char **argv)
     add(suite, "formats", formats, start_server);
     add(suite, "timeouts", timeouts, start_server);
     add(suite, "no_redis", no_redis, NULL);
+    suite_realtime(
+        add(suite, "no_redis_is_explained_in_time", no_redis_is_explained_in_time, NULL));
     add(suite, "healthy", healthy, start_server);
     add(suite, "health_says_why", health_says_why, start_server);
     add(suite, "refused", refused, start_guarded_server);
@@ -1002,6 +1040,8 @@ int main(int argc, char **argv)
     add(suite, "exec_ends_with_the_tool", exec_ends_with_the_tool, start_server);
     add(suite, "a_reader_that_goes_away", a_reader_that_goes_away, start_server);
     add(suite, "full_redis_is_named", full_redis_is_named, start_server);
+    suite_realtime(add(suite, "full_redis_is_named_at_the_timeout",
+                       full_redis_is_named_at_the_timeout, start_server));
     add(suite, "redis_goes_and_comes", redis_goes_and_comes, start_server);
     add(suite, "ends_by_signals", ends_by_signals, start_server);
     add(suite, "exit_status_settles_a_job", exit_status_settles_a_job, start_server);

@@ -38,6 +38,7 @@ static int letters(void)
 static void begin(void)
 {
     server = server_start(NULL);
+    program_set_patience();
     bus = server_bus(server, "bus.name", "shop", NULL);
     for (int i = 0; i < 2; i++) {
         evbus_sub *sub = bus_subscribe(bus, "job.new",
@@ -64,7 +65,7 @@ static struct program *run(int status, const char *word, ...)
     for (; word; word = va_arg(words, const char *))
         argv[count++] = (char *)word;
     va_end(words);
-    struct program *program = program_start(NULL, argv);
+    struct program *program = program_start_tool(NULL, argv);
     program_end(program);
     if (program->status != status)
         ck_abort_msg("%s: exit %d, not %d; out: %.1500s\nerr: %.1500s", argv[4], program->status,
@@ -160,13 +161,13 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("tool_dead");
     TCase *tests = tcase_create("letters");
     tcase_add_checked_fixture(tests, begin, end);
-    tcase_set_timeout(tests, 60);
+    suite_set_timeout(tests, 60);
     tcase_add_test(tests, letter_by_letter);
     tcase_add_test(tests, all_at_once);
     suite_add_tcase(suite, tests);
     tests = tcase_create("usage");
     tcase_add_checked_fixture(tests, begin, end);
-    tcase_set_timeout(tests, 60);
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, usage, 0, sizeof wrong / sizeof wrong[0]);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);

@@ -17,6 +17,7 @@ static struct server *server;
 static void start_server(void)
 {
     server = server_start(NULL);
+    program_set_patience();
 }
 
 static void end_server(void)
@@ -25,20 +26,20 @@ static void end_server(void)
     server = NULL;
 }
 
-/* evbus -s SOCKET WORD...; the socket only when there is a server. */
+/* evbus -s SOCKET WORD...; without a server, nothing listens on the socket. */
 static struct program *start_words(const char *input, const char *word, va_list words)
 {
     char *argv[WORDS] = {(char *)program_built("evbus")};
+    char absent[128];
     int count = 1;
-    if (server) {
-        argv[count++] = "-s";
-        argv[count++] = server->socket;
-    }
+    snprintf(absent, sizeof absent, "%s/nobody", suite_folder());
+    argv[count++] = "-s";
+    argv[count++] = server ? server->socket : absent;
     for (; word; word = va_arg(words, const char *)) {
         ck_assert_int_lt(count, WORDS - 1);
         argv[count++] = (char *)word;
     }
-    return program_start(input, argv);
+    return program_start_tool(input, argv);
 }
 
 static struct program *start(const char *word, ...)
@@ -428,7 +429,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("tool history");
     TCase *offline = tcase_create("offline"), *live = tcase_create("live");
-    tcase_set_timeout(offline, 60);
+    suite_set_timeout(offline, 60);
     tcase_add_test(offline, trace);
     tcase_add_test(offline, trace_of_an_edited_log);
     tcase_add_test(offline, trace_follows_positions);
@@ -437,7 +438,7 @@ int main(int argc, char **argv)
     tcase_add_test(offline, wrong_command_lines);
     tcase_add_test(offline, helps);
     suite_add_tcase(suite, offline);
-    tcase_set_timeout(live, 60);
+    suite_set_timeout(live, 60);
     tcase_add_checked_fixture(live, start_server, end_server);
     tcase_add_test(live, tail_picks);
     tcase_add_test(live, stored);

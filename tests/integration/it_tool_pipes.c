@@ -12,8 +12,11 @@ static void set_up(void)
 {
     char tool[1024];
     server = server_start(NULL);
+    program_set_patience();
     snprintf(tool, sizeof tool, "%s -s %s", program_built("evbus"), server->socket);
     setenv("E", tool, 1);
+    strcat(tool, " pub -W 60");
+    setenv("PUB", tool, 1);
 }
 
 static void tear_down(void)
@@ -51,12 +54,12 @@ static struct program *start_listener(const char *script)
 static const struct {
     const char *options, *command, *correlation;
 } causes[] = {
-    {"-X correlation.inherit=true", "$E pub --id new out", "flow trace"},
-    {"-X correlation.inherit=yes --group g", "$E pub out", "flow trace"},
-    {"-X correlation.inherit=yes", "$E pub --attr traceparent=own out", "flow own"},
-    {"-X correlation.inherit=yes", "$E pub --correlation own out", "own "},
-    {"-X correlation.inherit=yes", "EVBUS_TYPE=evbus.gap $E pub --id new out", "new "},
-    {"", "$E pub --id new out", "new "},
+    {"-X correlation.inherit=true", "$PUB --id new out", "flow trace"},
+    {"-X correlation.inherit=yes --group g", "$PUB out", "flow trace"},
+    {"-X correlation.inherit=yes", "$PUB --attr traceparent=own out", "flow own"},
+    {"-X correlation.inherit=yes", "$PUB --correlation own out", "own "},
+    {"-X correlation.inherit=yes", "EVBUS_TYPE=evbus.gap $PUB --id new out", "new "},
+    {"", "$PUB --id new out", "new "},
 };
 
 START_TEST(command_inherits_from_its_event)
@@ -68,7 +71,7 @@ START_TEST(command_inherits_from_its_event)
     snprintf(text, sizeof text, "exec $E sub -v -C 1 %s --exec 'echo \"<$({ %s; } 2>&1)>\"' in",
              causes[_i].options, causes[_i].command);
     struct program *worker = start_listener(text);
-    expect("$E pub --correlation flow --attr traceparent=trace in", 0, "", NULL);
+    expect("$PUB --correlation flow --attr traceparent=trace in", 0, "", NULL);
     expect_end(worker, 0, "<>", ""); /* no warning about its variables or the envelope on stdin */
     snprintf(text, sizeof text, "<%s>", causes[_i].correlation);
     expect_end(next, 0, text, "");
@@ -92,9 +95,9 @@ START_TEST(job_that_times_out_is_retried_and_dead_lettered)
     struct program *worker =
         start_listener("exec $E sub -v -C 2 --group g -X group.retries=1 -X group.retry.delay=10ms "
                        "--job-timeout 100ms --exec 'sleep 600 | cat' job");
-    expect("$E pub job", 0, "", NULL);
+    expect("$PUB job", 0, "", NULL);
     expect_end(worker, 1, "", "timed out after 0.1 s");
-    expect("$E dead list --json", 0, "timed out after 0.1 s", "");
+    expect("$E dead -W 60 list --json", 0, "timed out after 0.1 s", "");
     expect("$E sub --job-timeout 1 job", 2, "", "requires --exec");
 }
 END_TEST
@@ -102,23 +105,22 @@ END_TEST
 /* The producer is left with most of its data. */
 START_TEST(reading_stops_at_the_size_limit)
 {
-    expect("{ head -c 20000000 /dev/zero || echo stopped >&2; } | $E pub --bytes --file - a", 1, "",
+    expect("{ head -c 20000000 /dev/zero || echo stopped >&2; } | $PUB --bytes --file - a", 1, "",
            "stopped");
-    expect("$E pub --bytes --file /dev/zero a", 1, "", "event.max.bytes allows 1048576");
-    expect("head -c 2097152 /dev/zero | $E pub -X event.max.bytes=2MiB --bytes --file - a", 0, "",
+    expect("$PUB --bytes --file /dev/zero a", 1, "", "event.max.bytes allows 1048576");
+    expect("head -c 2097152 /dev/zero | $PUB -X event.max.bytes=2MiB --bytes --file - a", 0, "",
            NULL);
-    expect(
-        "printf '1\\n%020000d\\n3' 2 | $E pub -X event.max.bytes=1kB -l --wait a | grep -c acked",
-        0, "2", "line 2: the data is too large");
+    expect("printf '1\\n%020000d\\n3' 2 | $PUB -X event.max.bytes=1kB -l --wait a | grep -c acked",
+           0, "2", "line 2: the data is too large");
 }
 END_TEST
 
 START_TEST(ignored_input_is_reported_and_left)
 {
-    expect("printf '1\\nrest' | { read -r first; $E pub a; cat; }", 0, "rest", "--file -");
-    expect("$E pub a </bin/sh", 0, "", "--file -");
-    expect("printf '1\\n2\\n' | while read -r n; do $E pub a $n; done", 0, "", NULL);
-    expect("$E pub a </dev/null && : | $E pub a", 0, "", NULL);
+    expect("printf '1\\nrest' | { read -r first; $PUB a; cat; }", 0, "rest", "--file -");
+    expect("$PUB a </bin/sh", 0, "", "--file -");
+    expect("printf '1\\n2\\n' | while read -r n; do $PUB a $n; done", 0, "", NULL);
+    expect("$PUB a </dev/null && : | $PUB a", 0, "", NULL);
 }
 END_TEST
 

@@ -17,6 +17,7 @@ static struct server *server;
 static void start_server(void)
 {
     server = server_start(NULL);
+    program_set_patience();
 }
 
 static void end_server(void)
@@ -29,16 +30,16 @@ static void end_server(void)
 static struct program *start_words(const char *word, va_list words)
 {
     char *argv[WORDS] = {(char *)program_built("evbus")};
+    char absent[128];
     int count = 1;
-    if (server) {
-        argv[count++] = "-s";
-        argv[count++] = server->socket;
-    }
+    snprintf(absent, sizeof absent, "%s/nobody", suite_folder());
+    argv[count++] = "-s";
+    argv[count++] = server ? server->socket : absent;
     for (; word; word = va_arg(words, const char *)) {
         ck_assert_int_lt(count, WORDS - 1);
         argv[count++] = (char *)word;
     }
-    return program_start(NULL, argv);
+    return program_start_tool(NULL, argv);
 }
 
 static struct program *start(const char *word, ...)
@@ -172,17 +173,23 @@ START_TEST(nobody_or_nothing)
     struct program *request = run(5, "request", "ask.me", NULL);
     contains(request->err, "evbus: no responder subscribes to ask.me");
     program_free(request);
-    struct program *sub = start("sub", "-v", "ask.me", NULL); /* listens, and says nothing */
-    program_expect_err(sub, "listening");
-    request = run(27, "request", "-W", "3s", "ask.me", NULL);
-    contains(request->err, "no reply within 3000 ms");
-    program_free(request);
-    program_free(sub);
-    sub = start("reply", "-W", "50ms", "--exec", "true", "ask", NULL);
+    struct program *sub = start("reply", "-W", "50ms", "--exec", "true", "ask", NULL);
     ck_assert_int_eq(program_end(sub), 27);
     program_free(sub);
     server_kill(server);
     program_free(run(3, "request", "-W", "50ms", "ask.me", NULL));
+}
+END_TEST
+
+/* -W also limits connecting, which must succeed. */
+START_TEST(silent_subscriber)
+{
+    struct program *sub = start("sub", "-v", "ask.me", NULL); /* listens, and says nothing */
+    program_expect_err(sub, "listening");
+    struct program *request = run(27, "request", "-W", "3s", "ask.me", NULL);
+    contains(request->err, "no reply within 3000 ms");
+    program_free(request);
+    program_free(sub);
 }
 END_TEST
 
@@ -257,7 +264,7 @@ START_TEST(wrong_command_lines)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, bool with_server)
+static TCase *add(Suite *suite, const char *name, const TTest *test, bool with_server)
 {
     TCase *tc = tcase_create(name);
     if (with_server)
@@ -265,6 +272,7 @@ static void add(Suite *suite, const char *name, const TTest *test, bool with_ser
     suite_set_timeout(tc, 60);
     tcase_add_test(tc, test);
     suite_add_tcase(suite, tc);
+    return tc;
 }
 
 int main(int argc, char **argv)
@@ -276,7 +284,9 @@ int main(int argc, char **argv)
     add(suite, "bytes_to_the_last_one", bytes_to_the_last_one, true);
     add(suite, "commands_that_fail", commands_that_fail, true);
     add(suite, "nobody_or_nothing", nobody_or_nothing, true);
-    add(suite, "a_command_that_takes_too_long", a_command_that_takes_too_long, true);
+    suite_realtime(add(suite, "silent_subscriber", silent_subscriber, true));
+    suite_realtime(
+        add(suite, "a_command_that_takes_too_long", a_command_that_takes_too_long, true));
     add(suite, "ended_at_work", ended_at_work, true);
     add(suite, "wrong_command_lines", wrong_command_lines, false);
     return suite_run(suite, argc, argv);

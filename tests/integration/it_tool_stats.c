@@ -1,13 +1,19 @@
 /* it_tool_stats.c - evbus stats of a running bus, evbus bench, terminals and closed pipes. */
 #include "harness/bus.h"
+#include "harness/process.h"
 #include "harness/program.h"
 #include "harness/suite.h"
+#include "harness/until.h"
+#include <arpa/inet.h>
 #include <jansson.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <time.h>
+#include <unistd.h>
 
 enum { SOON = 10000, WORDS = 16 };
 
@@ -17,6 +23,7 @@ static char address[32];
 static void setup(void)
 {
     server = server_start(NULL);
+    program_set_patience();
     snprintf(address, sizeof address, "127.0.0.1:%d", server_free_port());
 }
 
@@ -34,7 +41,7 @@ static struct program *run(int status, const char *word, ...)
     for (; word; word = va_arg(words, const char *))
         argv[count++] = (char *)word;
     va_end(words);
-    struct program *program = program_start(NULL, argv);
+    struct program *program = program_start_tool(NULL, argv);
     program_end(program);
     ck_assert_msg(program->status == status, "exit %d, not %d: %s%s", program->status, status,
                   program->out, program->err);
@@ -74,6 +81,42 @@ START_TEST(stats)
 }
 END_TEST
 
+static bool is_sleeping(void *program)
+{
+    char path[64], state = 0;
+    snprintf(path, sizeof path, "/proc/%d/stat", (int)((struct program *)program)->pid);
+    FILE *file = fopen(path, "re");
+    ck_assert(file && fscanf(file, "%*d (%*[^)]) %c", &state) == 1);
+    fclose(file);
+    return state == 'S';
+}
+
+/* The tool is stopped and continued while it waits for the response. */
+START_TEST(stats_survive_a_pause)
+{
+    static const char response[] = "HTTP/1.1 200 OK\r\n\r\nevbus_healthy 1\n";
+    struct sockaddr_in at = {.sin_family = AF_INET,
+                             .sin_addr = {htonl(INADDR_LOOPBACK)},
+                             .sin_port = htons((uint16_t)atoi(strchr(address, ':') + 1))};
+    char request[400];
+    int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    ck_assert_int_eq(setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)), 0);
+    ck_assert(bind(listener, (struct sockaddr *)&at, sizeof at) == 0 && listen(listener, 1) == 0);
+    struct program *tool = program_start(
+        NULL, (char *[]){(char *)program_built("evbus"), "stats", "--prometheus", address, NULL});
+    int fd = accept(listener, NULL, NULL);
+    ck_assert_int_gt(read(fd, request, sizeof request), 0);
+    ck_assert(until(is_sleeping, tool, SOON));
+    process_suspend(tool->pid);
+    program_signal(tool, SIGCONT);
+    ck_assert_int_eq(send(fd, response, strlen(response), MSG_NOSIGNAL), (ssize_t)strlen(response));
+    close(fd);
+    close(listener);
+    ck_assert_msg(program_end(tool) == 0, "%s", tool->err);
+    expect(tool, "evbus_healthy 1\n");
+}
+END_TEST
+
 START_TEST(bench)
 {
     struct program *program =
@@ -85,7 +128,7 @@ START_TEST(bench)
                   program->out);
     json_decref(json);
     program_free(program);
-    expect(run(2, "bench", "--events", "0", NULL), "not a number");
+    expect(run(2, "-s", server->socket, "bench", "--events", "0", NULL), "not a number");
 }
 END_TEST
 
@@ -126,7 +169,7 @@ static const struct {
     int status;
 } endless[] = {{"stats --watch $ADDRESS | head -n 1", 0},
                {"tail | true", 0},
-               {"pub --wait --count 2 --interval 1h a | head -n 1", 1},
+               {"pub -W 60 --wait --count 2 --interval 1h a | head -n 1", 1},
                {"bench --rate 1 | true", 1}};
 
 START_TEST(long_commands_end_with_their_reader)
@@ -142,8 +185,8 @@ END_TEST
 
 START_TEST(progress_appears_only_on_a_terminal)
 {
-    struct program *piped = shell("bash", "pub --count 3 --interval 700ms a");
-    struct program *terminal = shell("script", "pub --count 2 --interval 1h a");
+    struct program *piped = shell("bash", "pub -W 60 --count 3 --interval 700ms a");
+    struct program *terminal = shell("script", "pub -W 60 --count 2 --interval 1h a");
     program_expect_out(terminal, "evbus: publishing: 1 of 2, ");
     ck_assert_int_eq(program_end(piped), 0);
     ck_assert_str_eq(piped->err, "");
@@ -159,6 +202,7 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tests, setup, teardown);
     suite_set_timeout(tests, 60);
     tcase_add_test(tests, stats);
+    tcase_add_test(tests, stats_survive_a_pause);
     tcase_add_test(tests, bench);
     tcase_add_loop_test(tests, tail_on_a_terminal, 0, 2);
     tcase_add_loop_test(tests, long_commands_end_with_their_reader, 0, 4);

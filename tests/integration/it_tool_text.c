@@ -18,6 +18,7 @@ static struct server *server;
 static void setup(void)
 {
     server = server_start(NULL);
+    program_set_patience();
 }
 
 static void teardown(void)
@@ -31,7 +32,7 @@ static struct program *run_words(const char *const *words)
     char *argv[WORDS] = {(char *)program_built("evbus"), "-s", server->socket};
     for (int i = 0; words[i]; i++)
         argv[3 + i] = (char *)words[i];
-    struct program *program = program_start(NULL, argv);
+    struct program *program = program_start_tool(NULL, argv);
     program_end(program);
     return program;
 }
