@@ -35,7 +35,7 @@ static struct program *start_words(const char *input, const char *word, va_list 
     char absent[128];
     int count = 1;
     snprintf(absent, sizeof absent, "%s/nobody", suite_folder());
-    if (strcmp(word, "--version") != 0) { /* it must come first */
+    if (strcmp(word, "--version") != 0 && strcmp(word, "--help") != 0) { /* these come first */
         argv[count++] = "-s";
         argv[count++] = server ? server->socket : absent;
     }
