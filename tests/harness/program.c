@@ -4,6 +4,7 @@
 #include "harness/until.h"
 #include <fcntl.h>
 #include <linux/close_range.h>
+#include <pty.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -44,7 +45,35 @@ static int output_to(char *path, size_t room)
     return fd;
 }
 
-struct program *program_start(const char *input, char *const argv[])
+static int status_of(int status)
+{
+    return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+}
+
+static void execute(char *const argv[])
+{
+    execvp(argv[0], argv);
+}
+
+/* Copies the terminal to standard output. If this process is killed, the command gets SIGHUP. */
+static void execute_on_terminal(char *const argv[])
+{
+    char bytes[4096];
+    int terminal, status;
+    pid_t pid = forkpty(&terminal, NULL, NULL, NULL);
+    if (pid == 0)
+        execute(argv);
+    if (pid <= 0)
+        return;
+    for (ssize_t n; (n = read(terminal, bytes, sizeof bytes)) > 0;)
+        if (write(STDOUT_FILENO, bytes, (size_t)n) != n)
+            return;
+    if (waitpid(pid, &status, 0) == pid)
+        _exit(status_of(status));
+}
+
+/* `become` runs in the child, and returns only if it fails. */
+static struct program *spawn(const char *input, char *const argv[], void (*become)(char *const[]))
 {
     struct program *program = calloc(1, sizeof *program);
     ck_assert_ptr_nonnull(program);
@@ -59,7 +88,7 @@ struct program *program_start(const char *input, char *const argv[])
         dup2(err, STDERR_FILENO);
         syscall(SYS_close_range, STDERR_FILENO + 1, ~0U, CLOSE_RANGE_CLOEXEC);
         if (getppid() == parent)
-            execvp(argv[0], argv);
+            become(argv);
         _exit(127);
     }
     program->pid = pid;
@@ -67,6 +96,16 @@ struct program *program_start(const char *input, char *const argv[])
     close(out);
     close(err);
     return program;
+}
+
+struct program *program_start(const char *input, char *const argv[])
+{
+    return spawn(input, argv, execute);
+}
+
+struct program *program_start_on_terminal(const char *command)
+{
+    return spawn(NULL, (char *[]){"sh", "-c", (char *)command, NULL}, execute_on_terminal);
 }
 
 static bool is_among(const char *word, const char *const *words)
@@ -159,7 +198,7 @@ static bool reap(struct program *program)
     if (waitpid(program->pid, &status, WNOHANG) != program->pid)
         return false;
     program->pid = 0;
-    program->status = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+    program->status = status_of(status);
     return true;
 }
 

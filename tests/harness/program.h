@@ -19,6 +19,9 @@ struct program *program_start(const char *input, char *const argv[]);
 /* The same for the evbus tool. A command that waits for Redis gets -W 60s, which a -W in `argv`
  * overrides. */
 struct program *program_start_tool(const char *input, char *const argv[]);
+/* Runs a shell command on a pseudo-terminal; `out` gets all that it shows. script(1) cannot be used,
+ * because it suspends itself when the command is stopped, and nobody continues it. */
+struct program *program_start_on_terminal(const char *command);
 /* Sets variables that give the buses of programs the timeouts of patient_config(), and leases of a
  * minute. They make a bus use Redis, so each program must also be given the test's server. */
 void program_set_patience(void);

@@ -142,8 +142,7 @@ START_TEST(tail_on_a_terminal)
              program_built("evbus"), server->socket, _i ? "--full" : "");
     program_free(
         run(0, "-s", server->socket, "-X", "bus.name=shop", "pub", "order.paid", data, NULL));
-    char *argv[] = {"script", "-qc", command, "/dev/null", NULL};
-    struct program *program = program_start(NULL, argv);
+    struct program *program = program_start_on_terminal(command);
     program_end(program);
     const char *line = strstr(program->out, "order.paid");
     ck_assert_msg(line != NULL, "%s%s", program->out, program->err);
@@ -154,14 +153,13 @@ START_TEST(tail_on_a_terminal)
 }
 END_TEST
 
-static struct program *shell(const char *launcher, const char *words)
+static struct program *shell(bool on_terminal, const char *words)
 {
     char command[500];
     snprintf(command, sizeof command, "TERM=xterm %s -s %s %s", program_built("evbus"),
              server->socket, words);
     char *piped[] = {"bash", "-o", "pipefail", "-c", command, NULL};
-    char *terminal[] = {"script", "-qc", command, "/dev/null", NULL};
-    return program_start(NULL, strcmp(launcher, "script") == 0 ? terminal : piped);
+    return on_terminal ? program_start_on_terminal(command) : program_start(NULL, piped);
 }
 
 static const struct {
@@ -176,7 +174,7 @@ START_TEST(long_commands_end_with_their_reader)
 {
     evbus *bus = server_bus(server, "http.listen", address, NULL);
     setenv("ADDRESS", address, 1);
-    struct program *program = shell("bash", endless[_i].words);
+    struct program *program = shell(false, endless[_i].words);
     ck_assert_int_eq(program_end(program), endless[_i].status);
     program_free(program);
     bus_end(bus);
@@ -185,8 +183,8 @@ END_TEST
 
 START_TEST(progress_appears_only_on_a_terminal)
 {
-    struct program *piped = shell("bash", "pub -W 60 --count 3 --interval 700ms a");
-    struct program *terminal = shell("script", "pub -W 60 --count 2 --interval 1h a");
+    struct program *piped = shell(false, "pub -W 60 --count 3 --interval 700ms a");
+    struct program *terminal = shell(true, "pub -W 60 --count 2 --interval 1h a");
     program_expect_out(terminal, "evbus: publishing: 1 of 2, ");
     ck_assert_int_eq(program_end(piped), 0);
     ck_assert_str_eq(piped->err, "");

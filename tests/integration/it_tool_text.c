@@ -113,8 +113,7 @@ START_TEST(binary_reply_is_escaped_only_on_a_terminal)
     program_free(program);
     snprintf(command, sizeof command, "%s -s %s request -W 30s get", program_built("evbus"),
              server->socket);
-    char *argv[] = {"script", "-qc", command, "/dev/null", NULL};
-    program = program_start(NULL, argv);
+    program = program_start_on_terminal(command);
     program_end(program);
     expect_harmless(program, "one\\x1b[31m\r\ntwo");
     bus_end(bus);
