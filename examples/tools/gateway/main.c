@@ -23,6 +23,7 @@ enum {
     SPARE_FILES = 512, /* descriptors for other things than clients */
     CONNECT_MS = 2000,
     CLOSE_MS = 200, /* at least, for what was flushed */
+    REQUEST_S = 30, /* for a client to send its request; the defaults are 5 to 15 seconds */
     SECOND_US = 1000000,
     ALIVE_EVERY_S = 15,
     READ_US = 20000, /* while past events come */
@@ -245,6 +246,8 @@ static struct lws_vhost *listen_on(struct gateway *gateway)
         .user = gateway,
         .alpn = "http/1.1",
         .max_http_header_data = HEADER_BYTES,
+        .timeout_secs = REQUEST_S,
+        .timeout_secs_ah_idle = REQUEST_S,
         .server_string = "evbus-gateway",
         .retry_and_idle_policy = &idle,
         .ssl_cert_filepath = settings->cert,
