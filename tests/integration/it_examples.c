@@ -435,6 +435,8 @@ START_TEST(failover)
     struct program *program[2];
     char *argv[] = {(char *)program_built("failover"), "100000", NULL};
     sentinels_start(&all, SENTINELS_MANUAL);
+    for (int i = 0; i < SENTINEL_WATCH; i++) /* or a pause of 2 s suspends failovers for 30 s */
+        server_command(all.watch[i], "SENTINEL DEBUG tilt-trigger 600000 tilt-period 1");
     setenv("EVBUS_SENTINEL_HOSTS", all.hosts, 1);
     setenv("EVBUS_FAILOVER_WINDOW", "60s", 1);
     program_set_patience();
