@@ -52,8 +52,8 @@ static void start(const char *option, ...)
     gateway = launch(option, options);
     va_end(options);
     program_expect_err(gateway, "listening on ");
-    const char *colon = strrchr(strstr(gateway->err, "listening on "), ':');
-    port = atoi(colon + 1);
+    port = 0; /* further log lines may follow */
+    sscanf(strstr(gateway->err, "listening on "), "listening on %*[a-z]://127.0.0.1:%d", &port);
     ck_assert_int_gt(port, 0);
     if (strstr(gateway->err, "Redis does not answer yet") && strstr(gateway->err, "on http://"))
         http_await(port, "GET /health/ready", "\"connected\":true");

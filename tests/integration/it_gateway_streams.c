@@ -46,7 +46,8 @@ static void start_gateway(const char *option, ...)
     program_set_patience();
     gateway = program_start(NULL, argv);
     program_expect_err(gateway, "listening on ");
-    port = atoi(strrchr(strstr(gateway->err, "listening on "), ':') + 1);
+    const char *line = strstr(gateway->err, "listening on "); /* further lines may follow */
+    ck_assert_int_eq(sscanf(line, "listening on http://127.0.0.1:%d", &port), 1);
     if (strstr(gateway->err, "Redis does not answer yet") && (!server || server->pid))
         http_await(port, "GET /health/ready", "\"connected\":true");
 }
