@@ -634,7 +634,7 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("examples");
-    suite_add(suite, "hello", hello, 30);
+    suite_add_realtime(suite, "hello", hello, 30); /* manual.sh runs it with longer timeouts */
     suite_add(suite, "tracing", tracing, 30);
     suite_add(suite, "own_loop", own_loop, 30);
     suite_add(suite, "queue_poll_alone", queue_poll_alone, 30);

@@ -167,7 +167,7 @@ static int isolate(struct cli *cli)
 
 static int prepare(struct cli *cli, struct bench *bench)
 {
-    int connect_ms = cli_setting_ms(cli, "redis.connect.timeout");
+    int connect_ms = cli_timeout_ms(cli, "redis.connect.timeout", 5000);
     snprintf(bench->type, sizeof bench->type, "bench.p%d", (int)getpid());
     bench->data = malloc((size_t)bench->size + 40);
     bench->took_us = calloc((size_t)bench->events, sizeof *bench->took_us);

@@ -518,10 +518,10 @@ int cli_duration(const char *text, int64_t least_ms, int64_t most_ms, int64_t *m
     return *ms >= least_ms && *ms <= most_ms ? 0 : -1;
 }
 
-int cli_setting_ms(const struct cli *cli, const char *key)
+int cli_timeout_ms(const struct cli *cli, const char *key, int least_ms)
 {
     int64_t ms = read_duration(evbus_config_get(cli->config, key));
-    return ms < INT32_MAX ? (int)ms : INT32_MAX;
+    return ms < least_ms ? least_ms : ms < INT32_MAX ? (int)ms : INT32_MAX;
 }
 
 int64_t cli_bytes(const char *setting)

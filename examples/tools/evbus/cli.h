@@ -97,8 +97,8 @@ int cli_confirm(const char *command, const char *format, ...) __attribute__((for
 
 /* "250ms" "2s" "5m" "1h" "2d"; a bare number is seconds, "0.5" too. 0, or -1 after cli_error(). */
 int cli_duration(const char *text, int64_t least_ms, int64_t most_ms, int64_t *ms);
-/* The value of a duration setting, in milliseconds. */
-int cli_setting_ms(const struct cli *cli, const char *key);
+/* A duration setting, but at least `least_ms`: a service's short value must not cut the tool off. */
+int cli_timeout_ms(const struct cli *cli, const char *key, int least_ms);
 int64_t cli_number(const char *text);   /* a whole number from 0, or -1 */
 int64_t cli_bytes(const char *setting); /* a size that the library has accepted */
 bool cli_is_on(const char *setting);    /* any spelling of "yes" */

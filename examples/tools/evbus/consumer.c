@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { CLOSE_MS = 5000 };
+
 bool consumer_is_set(const struct consumer *consumer)
 {
     return consumer->group || consumer->durable;
@@ -41,7 +43,7 @@ char *consumer_options(const struct consumer *consumer, bool prefetches)
 int consumer_close(const struct cli *cli, evbus *bus)
 {
     bool closed = evbus_mode(bus) != EVBUS_MODE_DEGRADED;
-    closed = evbus_close(bus, cli_setting_ms(cli, "close.timeout")) == 0 && closed;
+    closed = evbus_close(bus, cli_timeout_ms(cli, "close.timeout", CLOSE_MS)) == 0 && closed;
     if (closed)
         return CLI_OK;
     cli_error("Redis has not confirmed the last results, so some events may be delivered again");

@@ -14,7 +14,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-enum { FLAG_PROMETHEUS = CLI_OWN, FLAG_WATCH, ANSWER_MOST = 16 << 20 };
+enum { FLAG_PROMETHEUS = CLI_OWN, FLAG_WATCH, ANSWER_MOST = 16 << 20, ANSWER_MS = 3000 };
 
 static const struct cli_flag flags[] = {
     {FLAG_WATCH, "watch", NULL, "refresh every second and show rates", NULL},
@@ -227,7 +227,7 @@ static void print_readable(struct stats *stats, json_t *now)
 static int look(struct cli *cli, struct stats *stats)
 {
     char *text = fetch(stats->address, stats->prometheus ? "/metrics" : "/stats",
-                       cli_setting_ms(cli, "request.timeout"));
+                       cli_timeout_ms(cli, "request.timeout", ANSWER_MS));
     if (!text)
         return CLI_DEGRADED;
     json_t *now = stats->prometheus || cli->json ? NULL : json_loads(text, 0, NULL);
