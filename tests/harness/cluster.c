@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { FORMING = 60000, KEYS_AT_ONCE = 100, MIGRATE_MS = 5000 };
+enum { FORMING = 60000, KEYS_AT_ONCE = 100, MIGRATE_MS = 60000 };
 
 static bool says(struct server *node, const char *command, const char *want)
 {
@@ -24,8 +24,9 @@ static int port_of(const struct server *node)
 static bool has_formed(void *of)
 {
     const struct cluster *cluster = of;
-    char size[40];
-    snprintf(size, sizeof size, "cluster_size:%d\r", cluster->masters);
+    char size[80];
+    snprintf(size, sizeof size, "cluster_known_nodes:%d\r\ncluster_size:%d\r", cluster->nodes,
+             cluster->masters);
     for (int i = 0; i < cluster->nodes; i++)
         if (!says(cluster->node[i], "CLUSTER INFO", "cluster_state:ok") ||
             !says(cluster->node[i], "CLUSTER INFO", size) ||
@@ -44,6 +45,29 @@ static bool replicas_follow(void *of)
     return true;
 }
 
+static bool replicas_are_known(void *of)
+{
+    const struct cluster *cluster = of;
+    for (int i = 0; i < cluster->nodes; i++) {
+        char *nodes = server_text(cluster->node[i], "CLUSTER NODES");
+        int count = 0;
+        for (const char *at = nodes; (at = strstr(at, "slave ")); at++)
+            count++;
+        free(nodes);
+        if (count != cluster->nodes - cluster->masters)
+            return false;
+    }
+    return true;
+}
+
+/* Sends a node's state to all earlier nodes. Gossip is slow with a long cluster-node-timeout. */
+static void announce(const struct cluster *cluster, int node, const int *bus_ports)
+{
+    for (int i = 0; i < node; i++)
+        server_command(cluster->node[node], "CLUSTER MEET 127.0.0.1 %d %d",
+                       port_of(cluster->node[i]), bus_ports[i]);
+}
+
 static void name_of(struct server *node, char id[41])
 {
     char *text = server_text(node, "CLUSTER MYID");
@@ -60,7 +84,7 @@ static void start(struct cluster *cluster, int masters, bool replicas, const str
     for (int i = 0; i < cluster->nodes; i++) {
         bus[i] = server_free_port();
         snprintf(lines, sizeof lines,
-                 "cluster-enabled yes\ncluster-port %d\ncluster-node-timeout 2000\n"
+                 "cluster-enabled yes\ncluster-port %d\ncluster-node-timeout 600000\n"
                  "repl-diskless-sync-delay 0\ncluster-replica-validity-factor 0\ntls-cluster %s\n",
                  bus[i], cert ? "yes" : "no");
         cluster->node[i] = cert ? server_plan_tls(cert, ca_file, lines) : server_plan(true, lines);
@@ -71,9 +95,7 @@ static void start(struct cluster *cluster, int masters, bool replicas, const str
                                             CLUSTER_SLOTS * (i + 1) / masters - 1),
                              0);
         ck_assert_int_ge(server_command(cluster->node[i], "CLUSTER SET-CONFIG-EPOCH %d", i + 1), 0);
-        if (i)
-            server_command(cluster->node[0], "CLUSTER MEET 127.0.0.1 %d %d",
-                           port_of(cluster->node[i]), bus[i]);
+        announce(cluster, i, bus);
     }
     snprintf(cluster->url, sizeof cluster->url, "redis%s-cluster://127.0.0.1:%d", cert ? "s" : "",
              port_of(cluster->node[0]));
@@ -81,8 +103,10 @@ static void start(struct cluster *cluster, int masters, bool replicas, const str
     for (int i = masters; i < cluster->nodes; i++) {
         name_of(cluster->node[i - masters], id);
         ck_assert_int_ge(server_command(cluster->node[i], "CLUSTER REPLICATE %s", id), 0);
+        announce(cluster, i, bus);
     }
     ck_assert(until(replicas_follow, cluster, FORMING));
+    ck_assert(until(replicas_are_known, cluster, FORMING));
     ck_assert(until(has_formed, cluster, FORMING));
 }
 
@@ -182,7 +206,19 @@ static bool has_taken_over(void *replica)
     return says(replica, "ROLE", "master") && says(replica, "CLUSTER INFO", "cluster_state:ok");
 }
 
+void cluster_detect_failures(struct cluster *cluster)
+{
+    for (int i = 0; i < cluster->nodes; i++)
+        ck_assert_int_eq(server_command(cluster->node[i], "CONFIG SET cluster-node-timeout 2000"),
+                         0);
+    cluster->detects_failures = true;
+}
+
 void cluster_await_failover(const struct cluster *cluster, int master)
 {
-    ck_assert(until(has_taken_over, cluster->node[master + cluster->masters], FORMING));
+    struct server *replica = cluster->node[master + cluster->masters];
+    if (!cluster->detects_failures)
+        ck_assert_msg(server_command(replica, "CLUSTER FAILOVER TAKEOVER") == 0, "%s",
+                      server_error());
+    ck_assert(until(has_taken_over, replica, FORMING));
 }

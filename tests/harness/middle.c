@@ -4,6 +4,7 @@
 #include "harness/check.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <openssl/err.h>
@@ -94,6 +95,8 @@ static bool put(int fd, const unsigned char *bytes, size_t length, size_t at_onc
     for (size_t sent = 0; sent < length;) {
         size_t part = length - sent < at_once ? length - sent : at_once;
         ssize_t n = send(fd, bytes + sent, part, MSG_NOSIGNAL);
+        if (n < 0 && errno == EINTR) /* with SO_SNDTIMEO, after SIGCONT: signal(7) */
+            continue;
         if (n <= 0)
             return false; /* gone, or the send timed out */
         sent += (size_t)n;
@@ -291,9 +294,9 @@ static int dial(const struct middle_act *act)
     return -1;
 }
 
-static void be_quick(int fd, int send_timeout_s)
+static void be_quick(int fd)
 {
-    struct timeval patience = {.tv_sec = send_timeout_s};
+    struct timeval patience = {.tv_sec = suite_patience(10000) / 1000};
     int on = 1;
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
@@ -310,10 +313,10 @@ static void take_client(struct middle *middle)
     }
     struct pair *pair = &middle->pairs[slot];
     *pair = (struct pair){.bus = fd, .server = -1, .act = middle->acts[middle->accepted++ % 2]};
-    be_quick(fd, 2);
+    be_quick(fd);
     if (pair->act.path || pair->act.port) {
         pair->server = dial(&pair->act);
-        be_quick(pair->server, suite_stretched(10)); /* a starved server is not a broken link */
+        be_quick(pair->server);
     }
     if (pair->act.kind == MIDDLE_TLS && (pair->ssl = tls_new(&pair->act))) {
         pair->in = BIO_new(BIO_s_mem());

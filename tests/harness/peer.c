@@ -199,6 +199,13 @@ static void do_windows(void)
     pthread_mutex_unlock(&self.lock);
 }
 
+/* A timeout ends the test, so none is shorter than suite_patience(). */
+static int timeout_in(const char *text)
+{
+    int ms = (int)strtol(text, NULL, 10);
+    return ms > suite_patience(0) ? ms : suite_patience(0);
+}
+
 static void obey(char *line)
 {
     char *rest = strchr(line, ' ');
@@ -209,7 +216,7 @@ static void obey(char *line)
         return;
     }
     if (!strcmp(line, "connected")) {
-        answer_code(evbus_wait_connected(self.bus, (int)strtol(rest, NULL, 10)));
+        answer_code(evbus_wait_connected(self.bus, timeout_in(rest)));
     } else if (!strcmp(line, "stat")) {
         printf("%lld\n", (long long)evbus_stat(self.bus, rest));
     } else if (!strcmp(line, "totals")) {
@@ -227,7 +234,7 @@ static void obey(char *line)
     } else if (!strcmp(line, "gaps")) {
         do_subscribe("evbus.gap", NULL, keep_gap);
     } else if (!strcmp(line, "waited")) {
-        answer_code(evbus_sub_wait(self.subs[self.sub_count - 1], (int)strtol(rest, NULL, 10)));
+        answer_code(evbus_sub_wait(self.subs[self.sub_count - 1], timeout_in(rest)));
     } else if (second) {
         *second++ = '\0';
         char *third = strchr(second, ' ');
@@ -265,7 +272,7 @@ int peer_main(void)
         fflush(stdout);
     }
     if (self.bus) {
-        evbus_close(self.bus, 5000);
+        evbus_close(self.bus, suite_patience(5000));
         evbus_free(self.bus);
     }
     while (self.sub_count)

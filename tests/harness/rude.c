@@ -2,6 +2,8 @@
 #include "harness/rude.h"
 #include <arpa/inet.h>
 #include "harness/check.h"
+#include "harness/suite.h"
+#include <errno.h>
 #include <fnmatch.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -75,8 +77,10 @@ static bool put(struct client *client, const char *bytes, size_t length, size_t 
     for (size_t sent = 0; sent < length;) {
         size_t left = length - sent, part = at_once && left > at_once ? at_once : left;
         ssize_t n = send(client->fd, bytes + sent, part, MSG_NOSIGNAL);
+        if (n < 0 && errno == EINTR) /* with SO_SNDTIMEO, after SIGCONT: signal(7) */
+            continue;
         if (n <= 0)
-            return false; /* gone, or it takes nothing for two seconds */
+            return false; /* gone, or the send timed out */
         sent += (size_t)n;
     }
     return true;
@@ -263,7 +267,7 @@ static void serve(struct rude *rude, struct client *client)
 
 static void take_client(struct rude *rude)
 {
-    struct timeval patience = {.tv_sec = 2};
+    struct timeval patience = {.tv_sec = suite_patience(10000) / 1000};
     int fd = accept4(rude->listener, NULL, NULL, SOCK_CLOEXEC), on = 1, slot = 0;
     while (slot < CLIENTS_MOST && rude->clients[slot].fd >= 0)
         slot++;

@@ -88,6 +88,8 @@ void sentinels_start(struct sentinels *all, const char *lines)
         all->watch[i] = server_plan(true, config);
         all->watch[i]->sentinel = true;
         server_run(all->watch[i]);
+        /* After a pause of two seconds it would do nothing for 30. Redis 6 lacks this command. */
+        server_command(all->watch[i], "SENTINEL DEBUG tilt-trigger 600000 tilt-period 1");
         snprintf(all->hosts + strlen(all->hosts), 20, "%s127.0.0.1:%d", i ? "," : "",
                  all->watch[i]->port);
     }
@@ -114,10 +116,35 @@ struct server *sentinels_master(struct sentinels *all, int i)
     return NULL;
 }
 
-/* It is refused for as long as the last one is not over. */
+/* Whether the first Sentinel has chosen the successor of `old`. */
+static bool has_chosen(struct sentinels *all, const struct server *old)
+{
+    char *text = server_text(all->watch[0], "SENTINEL REPLICAS mymaster");
+    bool promoted = strstr(text, "promoted") != NULL;
+    free(text);
+    return promoted || sentinels_master(all, 0) != old;
+}
+
+static bool is_failing_over(struct server *sentinel)
+{
+    char *text = server_text(sentinel, "SENTINEL MASTER mymaster");
+    bool in_progress = strstr(text, "failover_in_progress") != NULL;
+    free(text);
+    return in_progress;
+}
+
+/* A Sentinel refuses the command, or abandons the failover before it has chosen a replica, if it
+ * has not heard from the replicas for five seconds. */
 void sentinels_fail_over(struct sentinels *all)
 {
     struct wait wait = wait_for(START_MS);
-    while (server_command(all->watch[0], "SENTINEL FAILOVER mymaster") < 0)
-        ck_assert_msg(wait_more(&wait), "%s", server_error());
+    while (is_failing_over(all->watch[0]))
+        ck_assert_msg(wait_more(&wait), "the last failover does not end");
+    const struct server *old = sentinels_master(all, 0);
+    do {
+        while (server_command(all->watch[0], "SENTINEL FAILOVER mymaster") < 0)
+            ck_assert_msg(wait_more(&wait), "%s", server_error());
+        while (is_failing_over(all->watch[0]) && !has_chosen(all, old))
+            ck_assert_msg(wait_more(&wait), "the Sentinel chooses no replica");
+    } while (!has_chosen(all, old));
 }

@@ -29,6 +29,7 @@ void sentinels_end(struct sentinels *all);
 void sentinels_settle(struct sentinels *all, struct server *master);
 /* The one that the i-th Sentinel names now; NULL: none of these. */
 struct server *sentinels_master(struct sentinels *all, int i);
-void sentinels_fail_over(struct sentinels *all); /* by command; does not wait for its end */
+/* By command. Returns when a replica has been chosen, which is before the failover ends. */
+void sentinels_fail_over(struct sentinels *all);
 
 #endif

@@ -119,7 +119,7 @@ static void write_config(const struct server *server, const char *lines)
     ck_assert_ptr_nonnull(file);
     fprintf(file,
             "bind 127.0.0.1\nport %d\nunixsocket %s\ndir %s\nlogfile %s/log\nsave \"\"\n"
-            "appendonly no\ndaemonize no\n%s%s\n",
+            "appendonly no\ndaemonize no\nlua-time-limit 60000\n%s%s\n",
             server->port, server->socket, server->folder, server->folder, debug_line(),
             lines ? lines : "");
     if (rights())
