@@ -7,6 +7,14 @@
 #include <event2/event.h>
 #include <limits.h>
 
+enum { LATE_MS = 10 }; /* a shorter delay is the usual imprecision of timers */
+
+static int64_t extension_ms(const struct evb_timer *timer)
+{
+    int64_t late_ms = timer->grace_ms ? evb_clock_mono_ms() - timer->at_ms : 0;
+    return late_ms < LATE_MS ? 0 : late_ms < timer->grace_ms ? late_ms : timer->grace_ms;
+}
+
 static void on_event(evutil_socket_t fd, short what, void *arg)
 {
     struct evb_timer *timer = arg;
@@ -16,8 +24,12 @@ static void on_event(evutil_socket_t fd, short what, void *arg)
     if (evb_loop_is_forked(loop))
         return;
     evb_loop_begin(loop);
+    int64_t more_ms = extension_ms(timer);
     timer->at_ms = 0;
-    timer->fn(timer->user);
+    if (more_ms > 0)
+        evb_timer_set(timer, more_ms);
+    else
+        timer->fn(timer->user);
     evb_loop_end(loop);
 }
 
@@ -47,7 +59,14 @@ void evb_timer_set(struct evb_timer *timer, int64_t ms)
 {
     ms = ms > 0 ? ms : 0;
     timer->at_ms = evb_clock_mono_ms() + ms;
+    timer->grace_ms = 0;
     evb_loop_arm(timer->loop, timer->event, ms);
+}
+
+void evb_timer_set_timeout(struct evb_timer *timer, int64_t ms)
+{
+    evb_timer_set(timer, ms);
+    timer->grace_ms = ms;
 }
 
 void evb_timer_within(struct evb_timer *timer, int64_t ms)

@@ -14,7 +14,8 @@ struct evb_timer {
     void *user;
     struct event *event; /* owned */
     /* loop only */
-    int64_t at_ms; /* monotonic: when it fires; 0: stopped */
+    int64_t at_ms;    /* monotonic: when it fires; 0: stopped */
+    int64_t grace_ms; /* the longest extension, see evb_timer_set_timeout(); 0: none */
 };
 
 /* Any thread: 0, or EVBUS_ENOMEM. */
@@ -23,7 +24,10 @@ int evb_timer_init(struct evb_timer *timer, struct evb_loop *loop, void (*fn)(vo
 void evb_timer_fini(struct evb_timer *timer); /* stops it; any thread if it is stopped or zeroed */
 /* Arms the timer to fire in `ms`, replacing its current deadline. */
 void evb_timer_set(struct evb_timer *timer, int64_t ms);
-/* The same, unless the timer is already due sooner. */
+/* The same for a peer's reply. If the loop reaches the deadline late, because the process was
+ * stopped or a handler blocked, the deadline is extended once by that delay, at most by `ms`. */
+void evb_timer_set_timeout(struct evb_timer *timer, int64_t ms);
+/* Like evb_timer_set(), unless the timer is already due sooner. */
 void evb_timer_within(struct evb_timer *timer, int64_t ms);
 void evb_timer_stop(struct evb_timer *timer);
 /* After the clock was moved ahead: fires the timers that are due, and rearms the others. On the

@@ -118,7 +118,7 @@ static void on_deadline(void *user)
         return;
     int64_t left_ms = conn->silence_ms - (evb_clock_mono_us() - conn->link.last_read_us) / 1000;
     if (left_ms > 0) {
-        evb_timer_set(&conn->deadline, left_ms);
+        evb_timer_set_timeout(&conn->deadline, left_ms);
         return;
     }
     evb_conn_explain(conn, why, sizeof why);
@@ -203,7 +203,7 @@ void evb_conn_expect(struct evb_conn *conn, int64_t ms, int64_t silence_ms)
 {
     conn->has_deadline = true;
     conn->silence_ms = silence_ms;
-    evb_timer_set(&conn->deadline, ms);
+    evb_timer_set_timeout(&conn->deadline, ms);
 }
 
 void evb_conn_answered(struct evb_conn *conn)

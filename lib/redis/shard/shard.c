@@ -237,7 +237,7 @@ static void dial(struct evb_redis *redis)
 {
     const struct evb_address *address = evb_target_now(&redis->target);
     evb_redis_enter(redis, EVB_REDIS_DIALING, address->path ? address->path : address->host);
-    evb_timer_set(&redis->timer, redis->set.connect_timeout_ms);
+    evb_timer_set_timeout(&redis->timer, redis->set.connect_timeout_ms);
     int rc = redis->set.trunks ? ride(redis, address) : connect_pair(redis, address);
     if (rc != 0)
         evb_redis_lose(redis, rc, evbus_last_error());
@@ -281,7 +281,7 @@ void evb_redis_start(struct evb_redis *redis)
     if (!evb_target_is_known(&redis->target)) {
         evb_redis_enter(redis, EVB_REDIS_RESOLVING,
                         redis->target.sentinel ? redis->set.sentinel.master : redis->set.host);
-        evb_timer_set(&redis->timer, redis->set.connect_timeout_ms);
+        evb_timer_set_timeout(&redis->timer, redis->set.connect_timeout_ms);
     }
     int rc = evb_target_find(&redis->target);
     if (rc == 1)
@@ -370,7 +370,7 @@ static void maybe_proven(struct evb_redis *redis)
 /* Written now: handlers may come before the loop is idle, and the time for the answers runs. */
 static void await_answers(struct evb_redis *redis)
 {
-    evb_timer_set(&redis->deadline, redis->set.ping_timeout_ms);
+    evb_timer_set_timeout(&redis->deadline, redis->set.ping_timeout_ms);
     evb_link_flush(&redis->publisher.link);
     evb_link_flush(&redis->subscriber.link);
 }
@@ -833,7 +833,7 @@ static void on_decided(const struct evb_topic *topic, void *user)
 {
     struct evb_redis *redis = user;
     if (is_subscribing(redis)) /* the timeout limits silence, not a long list on a slow link */
-        evb_timer_set(&redis->timer, redis->set.connect_timeout_ms);
+        evb_timer_set_timeout(&redis->timer, redis->set.connect_timeout_ms);
     if (is_control(redis, topic->name)) {
         char right[EVB_RIGHT_TEXT];
         if (redis->grouped.deaf && topic->state == EVB_TOPIC_LIVE)
