@@ -2,56 +2,16 @@
  * several, plain events and requests pass, and what needs all keys is refused by name. */
 #include "base/list.h"
 #include "harness/bus.h"
+#include "harness/cluster.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 10000, NODES = 3, SLOTS = 16384 };
+enum { SOON = 10000, NODES = 3 };
 
-static struct server *node[NODES];
-
-static bool has_formed(void *count)
-{
-    char want[40];
-    snprintf(want, sizeof want, "cluster_size:%d\r", *(int *)count);
-    for (int i = 0; i < *(int *)count; i++) {
-        char *info = server_text(node[i], "CLUSTER INFO");
-        char *nodes = server_text(node[i], "CLUSTER NODES");
-        bool formed = strstr(info, "cluster_state:ok") && strstr(info, want) &&
-                      !strstr(nodes, "disconnected") && !strstr(nodes, "handshake");
-        free(info);
-        free(nodes);
-        if (!formed)
-            return false;
-    }
-    return true;
-}
-
-static void form(int count)
-{
-    char lines[100];
-    int port[NODES];
-    for (int i = 0; i < count; i++) {
-        port[i] = server_free_port();
-        snprintf(lines, sizeof lines, "cluster-enabled yes\ncluster-port %d\n", port[i]);
-        node[i] = server_plan(true, lines);
-        server_run(node[i]);
-        ck_assert_int_ge(server_command(node[i], "CLUSTER ADDSLOTSRANGE %d %d", SLOTS * i / count,
-                                        SLOTS * (i + 1) / count - 1),
-                         0);
-        if (i)
-            server_command(node[0], "CLUSTER MEET 127.0.0.1 %d %d", node[i]->port, port[i]);
-    }
-    ck_assert(until(has_formed, &count, 60000));
-}
-
-static void part(int count)
-{
-    for (int i = 0; i < count; i++)
-        server_free(node[i]);
-}
+static struct cluster cluster;
 
 static int answer(evbus_sub *sub, evbus_event *event, void *bus)
 {
@@ -76,8 +36,9 @@ static const char *const shared[] = {"group=g", "claim=yes", "leader=l", "durabl
 START_TEST(one_master)
 {
     atomic_int counts[EVB_COUNT(shared)] = {0};
-    form(1);
-    evbus *from = server_bus(node[0], NULL), *to = server_bus(node[0], NULL);
+    cluster_start(&cluster, 1, false);
+    evbus *from = server_bus(cluster.node[0], NULL);
+    evbus *to = server_bus(cluster.node[0], "lease.ttl", "60s", NULL);
     for (size_t i = 0; i < EVB_COUNT(shared); i++) {
         evbus_sub *sub = bus_subscribe(to, "t", shared[i], handle_count, &counts[i]);
         ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
@@ -91,7 +52,7 @@ START_TEST(one_master)
     expect_answer(from);
     bus_end(from);
     bus_end(to);
-    part(1);
+    cluster_free(&cluster);
 }
 END_TEST
 
@@ -118,9 +79,9 @@ START_TEST(several_masters)
 {
     atomic_int plain[NODES] = {0}, refused = 0;
     evbus *bus[NODES];
-    form(NODES);
+    cluster_start(&cluster, NODES, false);
     for (int i = 0; i < NODES; i++) {
-        bus[i] = server_bus(node[i], NULL);
+        bus[i] = server_bus(cluster.node[i], NULL);
         bus_subscribe(bus[i], "t", NULL, handle_count, &plain[i]);
         expect_connected(bus[i], SOON);
     }
@@ -147,7 +108,7 @@ START_TEST(several_masters)
     expect_answer(bus[1]);
     for (int i = 0; i < NODES; i++)
         bus_end(bus[i]);
-    part(NODES);
+    cluster_free(&cluster);
 }
 END_TEST
 
@@ -156,8 +117,8 @@ START_TEST(a_sharded_bus_connects_without_history)
 {
     char nodes[40];
     atomic_int received = 0;
-    form(1);
-    snprintf(nodes, sizeof nodes, "127.0.0.1:%d", node[0]->port);
+    cluster_start(&cluster, 1, false);
+    snprintf(nodes, sizeof nodes, "127.0.0.1:%d", cluster.node[0]->port);
     evbus *sender = bus_with("cluster.nodes", nodes, "history.enabled", "no", NULL);
     evbus *receiver = bus_with("cluster.nodes", nodes, "history.enabled", "no", NULL);
     bus_subscribe(receiver, "t", NULL, handle_count, &received);
@@ -166,7 +127,7 @@ START_TEST(a_sharded_bus_connects_without_history)
     expect_count(&received, 1, SOON);
     bus_end(sender);
     bus_end(receiver);
-    part(1);
+    cluster_free(&cluster);
 }
 END_TEST
 

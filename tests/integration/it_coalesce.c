@@ -35,12 +35,33 @@ static void close_two(void)
     recorder_fini(&seen);
 }
 
+static atomic_int holding, released;
+
+static int on_hold(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    holding = 1;
+    expect_count(&released, 1, SOON);
+    return 0;
+}
+
+/* Until `released` is set, events wait together, however slowly they are published. */
+static void hold_loop(void)
+{
+    evbus_event *event = evbus_event_new("hold");
+    bus_subscribe(from, "hold", "scope=local deliver=loop", on_hold, NULL);
+    ck_assert_int_gt(evbus_publish_event(from, event, EVBUS_LOCAL_ONLY), 0);
+    evbus_event_unref(event);
+    expect_count(&holding, 1, SOON);
+}
+
 /* Runs of 10 events of one type. */
 static void publish_many(int first, int last)
 {
     for (int n = first; n <= last; n++)
         while (publish_numbered(from, n / 10 % 2 ? "t.odd" : "t.even", 0, n) < 0)
             nap_us(1000);
+    released = 1;
     ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
 }
 
@@ -69,6 +90,7 @@ START_TEST(as_if_each_had_come_alone)
     bus_subscribe(to, "t.*", NULL, recorder_handle, &seen);
     expect_connected(to, SOON);
     long before = messages();
+    hold_loop();
     publish_many(1, many);
     expect_all(many);
     ck_assert_int_lt(messages() - before, many / 2);
@@ -173,6 +195,7 @@ START_TEST(a_job_for_each_event)
     open_two("yes");
     bus_subscribe(to, "t.job", NULL, describe, &events);
     join(_i, describe, &jobs);
+    hold_loop();
     for (int n = 0; n < JOBS; n++) {
         evbus_event *event = n % 11 ? event_numbered("t.job", 0, n, 0) : evbus_event_new("t.job");
         if (n % 7 == 0)
@@ -182,6 +205,7 @@ START_TEST(a_job_for_each_event)
         ck_assert_int_gt(evbus_publish_event(from, event, 0), 0);
         evbus_event_unref(event);
     }
+    released = 1;
     expect_count(&events.count, JOBS, SOON);
     expect_count(&jobs.count, JOBS, SOON);
     for (int n = 0; n < JOBS; n++)
@@ -202,7 +226,8 @@ START_TEST(a_limit_counts_single_events)
     to = server_bus(server, NULL);
     expect_connected(to, SOON);
     for (int round = 1; round <= 3; round++) {
-        ck_assert_int_eq(evbus_group_limit(to, groups[_i].pattern, "g", round * LIMIT, SOON), 1);
+        ck_assert_int_eq(
+            evbus_group_limit(to, groups[_i].pattern, "g", round * LIMIT, suite_patience(SOON)), 1);
         publish_jobs((round - 1) * LIMIT + 1, JOBS);
         ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), EVBUS_EFULL);
         ck_assert_int_eq(stream_expect_sound(server, NULL).last, round * LIMIT);

@@ -108,13 +108,18 @@ START_TEST(duplicate_reaches_nobody)
     own = remote = jobs = last = 0;
     evbus *first = open_with(NULL, NULL), *second = open_with(variants[_i][0], variants[_i][1]);
     bus_subscribe(second, "t", NULL, handle_count, &own);
-    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(first, "t", NULL, handle_count, &remote), SOON),
+    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(first, "t", NULL, handle_count, &remote),
+                                    suite_patience(SOON)),
+                     0);
+    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(first, "t", "group=g", handle_count, &jobs),
+                                    suite_patience(SOON)),
                      0);
     ck_assert_int_eq(
-        evbus_sub_wait(bus_subscribe(first, "t", "group=g", handle_count, &jobs), SOON), 0);
-    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(first, "u", NULL, handle_count, &last), SOON), 0);
-    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(second, "u", NULL, handle_count, &last), SOON),
-                     0);
+        evbus_sub_wait(bus_subscribe(first, "u", NULL, handle_count, &last), suite_patience(SOON)),
+        0);
+    ck_assert_int_eq(
+        evbus_sub_wait(bus_subscribe(second, "u", NULL, handle_count, &last), suite_patience(SOON)),
+        0);
     ck_assert(!is_duplicate(second, "t", "a"));
     long long stored = server_command(server, HISTORY);
     ck_assert(is_duplicate(first, "t", "a"));

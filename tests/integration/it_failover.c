@@ -62,17 +62,18 @@ static void end_slow(int64_t sum, const int *published)
     while (recorder_received(&slow.got) < sum && wait_more(&wait))
         ;
     recorder_expect_perfect(&slow.got, "a slow queue", TRAFFIC_THREADS, published);
-    evbus_close(to, 1000);
+    evbus_close(to, suite_patience(SOON));
     pthread_join(slow.thread, NULL);
     evbus_unsubscribe(slow.sub);
     evbus_queue_free(slow.queue);
     recorder_fini(&slow.got);
 }
 
-static void begin(const char *lines) /* of the Sentinels' configuration; NULL: none */
+/* `lines` of the Sentinels' configuration, and the publisher's failover.window; NULL: defaults. */
+static void begin(const char *lines, const char *window)
 {
     sentinels_start(&all, lines);
-    from = bus_with("sentinel.hosts", all.hosts, NULL);
+    from = bus_with("sentinel.hosts", all.hosts, window ? "failover.window" : NULL, window, NULL);
     to =
         bus_with("sentinel.hosts", all.hosts, "queue.size", "1000000", "queue.bytes", "1GiB", NULL);
     expect_connected(from, SOON);
@@ -146,7 +147,7 @@ static void end(const char *what)
 
 START_TEST(one_after_the_other)
 {
-    begin(NULL);
+    begin(NULL, NULL);
     struct server *master = all.data[0], *next;
     let_be_acked(300);
     sentinels_fail_over(&all);
@@ -166,7 +167,7 @@ END_TEST
 /* The replicas sleep while the master acknowledges events, and it is gone when they wake up. */
 START_TEST(what_the_replicas_lack)
 {
-    begin(NULL);
+    begin(SENTINELS_MANUAL, "60s");
     let_be_acked(300);
     server_stop(all.data[1]);
     server_stop(all.data[2]);
@@ -176,6 +177,7 @@ START_TEST(what_the_replicas_lack)
     hurry();
     server_continue(all.data[1]);
     server_continue(all.data[2]);
+    sentinels_fail_over(&all);
     await_another(all.data[0]);
     let_be_acked(300);
     ck_assert_int_ge(evbus_stat(from, "resent"), 200);
@@ -187,7 +189,7 @@ END_TEST
  * than failover.window, with connections that seem to be fine. */
 START_TEST(a_long_silence)
 {
-    begin("sentinel down-after-milliseconds mymaster 5000\n");
+    begin("sentinel down-after-milliseconds mymaster 5000\n", NULL);
     let_be_acked(300);
     server_stop(all.data[1]);
     server_stop(all.data[2]);
@@ -207,7 +209,7 @@ END_TEST
 /* The connection breaks, and comes back to the same master, before that dies. */
 START_TEST(a_break_before_it)
 {
-    begin(NULL);
+    begin(NULL, NULL);
     let_be_acked(300);
     server_stop(all.data[1]);
     server_stop(all.data[2]);

@@ -6,7 +6,7 @@ enum { CALLS = 4 };
 static int call(int which, int timeout_ms)
 {
     if (which == 0)
-        return evbus_claim(bus, "nightly", 1000, timeout_ms);
+        return evbus_claim(bus, "nightly", 60000, timeout_ms);
     if (which == 1)
         return evbus_cancel(bus, "order.remind", "7", timeout_ms);
     evbus_list *list = which == 2 ? evbus_history(bus, "limit=5", timeout_ms) : NULL;
@@ -113,11 +113,18 @@ START_TEST(new_pattern_group_gets_own_events)
 }
 END_TEST
 
+/* A pause of the process looks like a slow handler. */
+static void log_unless_stalled(int level, const char *line, void *user)
+{
+    if (!strstr(line, "held the loop"))
+        on_log(level, line, user);
+}
+
 static void open_and_log(const evbus_config *config)
 {
     logged.text[0] = '\0';
     bus = evbus_open(config);
-    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, log_unless_stalled, NULL), 0);
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     evbus_free(bus);
 }

@@ -193,13 +193,12 @@ static int on_system(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
-static atomic_int handled;
+static atomic_int handled, released;
 
 static int on_slow(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub, (void)event, (void)user;
-    nap_us(5000);
-    atomic_fetch_add(&handled, 1);
+    expect_count(&released, 1, SOON);
     return 0;
 }
 
@@ -228,6 +227,7 @@ static void say_events(void)
     evbus_sub *slow = bus_subscribe(bus, "slow.t", "size=4", on_slow, NULL);
     for (int i = 0; i < 200; i++)
         evbus_publish(bus, "slow.t", "1");
+    released = 1;
     await_line("event evbus.slow");
     await_line("event evbus.slow_end");
     server_kill(server);
@@ -238,7 +238,7 @@ static void say_events(void)
     await_line("event evbus.poll");
     server_run(server);
     await_line("event evbus.gap");
-    evbus_close(bus, SOON);
+    evbus_close(bus, suite_patience(SOON));
     await_line("event evbus.stopping");
     bus_unsubscribe(all);
     bus_unsubscribe(lead);
@@ -334,26 +334,33 @@ static void say_fields(const char *key, const char *type)
     free(all);
 }
 
+static void await_field(const char *key, const char *field)
+{
+    for (struct wait w = wait_for(SOON); server_command(server, "HEXISTS %s %s", key, field) != 1;)
+        ck_assert_msg(wait_more(&w), "%s has no %s", key, field);
+}
+
 static void say_keys(evbus *bus)
 {
     evbus_sub *subs[] = {
         bus_subscribe(bus, "job.t", "group=crew retries=1", on_failing, NULL),
         bus_subscribe(bus, "place.t", "durable=shelf", on_any, NULL),
         bus_subscribe(bus, "lead.t", "leader=gold", on_any, NULL),
-        bus_subscribe(bus, "one.t", "claim=once", on_slow, NULL),
+        bus_subscribe(bus, "one.t", "claim=once", handle_count, &handled),
         bus_subscribe(bus, "job.t.dead", "", on_system, NULL),
     };
     for (int i = 0; i < 5; i++)
-        ck_assert_msg(evbus_sub_wait(subs[i], SOON) == 0, "%s", evbus_last_error());
-    ck_assert_int_eq(evbus_claim(bus, "golden", 3600000, SOON), 1);
+        ck_assert_msg(evbus_sub_wait(subs[i], suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    ck_assert_int_eq(evbus_claim(bus, "golden", 3600000, suite_patience(SOON)), 1);
     evbus_publish(bus, "place.t", "1");
     evbus_publish(bus, "lead.t", "1");
-    atomic_store(&handled, 0);
     evbus_publish(bus, "one.t", "1");
     evbus_publish(bus, "job.t", "{\"n\":1}");
     expect_count(&handled, 1, SOON);
     expect_count(&failed, 2, SOON);
     await_line("event job.t.dead");
+    await_field("evbus:durable:{0}:shelf", "place");
+    await_field("evbus:leader:{0}:gold", "place:lead.t");
     char *keys = server_text(server, "KEYS *"), *rest, *key;
     for (key = strtok_r(keys, "\n", &rest); key; key = strtok_r(NULL, "\n", &rest)) {
         char *type = server_text(server, "TYPE %s", key);
@@ -404,8 +411,8 @@ static void compare_lines(const char *path)
 START_TEST(as_released)
 {
     server = server_start("notify-keyspace-events \"\"");
-    evbus *bus =
-        server_bus(server, "bus.name", "golden", "workers", "1", "group.retry.delay", "10ms", NULL);
+    evbus *bus = server_bus(server, "bus.name", "golden", "workers", "1", "group.retry.delay",
+                            "10ms", "lease.ttl", "60s", NULL);
     expect_connected(bus, SOON);
     say_settings();
     say_options(bus);

@@ -378,7 +378,8 @@ END_TEST
 
 /* ---- silence ---- */
 
-START_TEST(silent_after_sign_in)
+/* Returns the milliseconds that the bus took to notice the silence. */
+static double survive_silence(void)
 {
     rude = rude_start();
     open_bus("redis.ping.interval", "200ms");
@@ -389,17 +390,29 @@ START_TEST(silent_after_sign_in)
                    "300ms", "redis.connect.timeout", "500ms", NULL);
     bus_subscribe(bus, "t", "scope=redis", handle_count, &seen);
     expect_connected(bus, SOON);
-    int64_t start = now_us();
+    int64_t errors = evbus_stat(bus, "connect_errors"), start = now_us();
     rude_set_mute(rude, true);
     expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
     double ms = (double)(now_us() - start) / 1000.0;
     figures_print("silence is seen (interval 200 ms, timeout 300 ms) after", "ms", &ms, 1);
-    ck_assert_msg(ms < suite_promise(700), "%.0f ms", ms);
-    expect_stat(bus, "connect_errors", 2,
+    expect_stat(bus, "connect_errors", errors + 2,
                 SOON); /* silent handshakes end by redis.connect.timeout */
     rude_set_mute(rude, false);
     expect_next_good();
     close_all();
+    return ms;
+}
+
+START_TEST(silent_after_sign_in)
+{
+    survive_silence();
+}
+END_TEST
+
+START_TEST(silence_is_noticed_in_time)
+{
+    double ms = survive_silence();
+    ck_assert_msg(ms < suite_promise(700), "%.0f ms", ms);
 }
 END_TEST
 
@@ -433,6 +446,7 @@ int main(int argc, char **argv)
     suite_add(suite, "an_http_server_on_the_port", an_http_server_on_the_port, 30);
     suite_add(suite, "errors_to_publish", errors_to_publish, 60);
     suite_add(suite, "silent_after_sign_in", silent_after_sign_in, 40);
+    suite_add_realtime(suite, "silence_is_noticed_in_time", silence_is_noticed_in_time, 40);
     suite_add(suite, "closed_again_and_again", closed_again_and_again, 60);
     return suite_run(suite, argc, argv);
 }

@@ -4,6 +4,7 @@
 #include "harness/cluster.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <evbus_test.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,8 +18,8 @@ static atomic_int begun, released;
 static void begin(struct server *running)
 {
     server = running;
-    one = server_bus(server, "workers", "3", NULL);
-    two = server_bus(server, "workers", "3", NULL);
+    one = server_bus(server, "workers", "3", "lease.ttl", "60s", NULL);
+    two = server_bus(server, "workers", "3", "lease.ttl", "60s", NULL);
     begun = released = 0;
 }
 
@@ -167,12 +168,14 @@ END_TEST
 START_TEST(a_leader_without_redis)
 {
     begin(server_start(NULL));
-    evbus *leader = server_bus(server, "lease.ttl", "1s", NULL);
+    evbus *leader = server_bus(server, "lease.ttl", "60s", NULL);
     evbus_sub *sub = bus_subscribe(leader, "order.*", "leader=l away=last", handle, NULL);
     released = 1;
     for (struct wait w = wait_for(SOON); !evbus_sub_stat(sub, "leading") && wait_more(&w);)
         continue;
     server_kill(server);
+    expect_mode(leader, EVBUS_MODE_DEGRADED, SOON);
+    ck_assert_int_ge(evbus_clock_advance(60000, NULL, NULL), 0);
     expect_stat(leader, "leases_lost", 1, SOON);
     for (int i = 0; i < 3; i++)
         publish_on(leader, types[i], "7");

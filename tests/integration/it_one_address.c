@@ -1,5 +1,6 @@
 /* it_one_address.c - failovers behind one address, which is a symbolic link here: as with a proxy,
  * moving it leaves open connections alone. */
+#include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/recorder.h"
 #include "harness/stream.h"
@@ -59,6 +60,22 @@ static void follow(struct server *replica, const struct server *master)
     ck_assert(until(is_linked, replica, SOON));
 }
 
+/* The library waits one second for a master when it closes, and three for resent events. With its
+ * clock slowed down, these limits are 30 seconds or more. */
+static _Atomic int64_t slow_since_us;
+
+static int64_t slow_clock_us(void)
+{
+    int64_t since_us = slow_since_us;
+    return since_us + (now_us() - since_us) / 30;
+}
+
+static void slow_down_clock(void)
+{
+    slow_since_us = now_us();
+    evb_clock_set(NULL, slow_clock_us);
+}
+
 static void begin(void)
 {
     old = server_plan(true, "repl-diskless-sync no");
@@ -86,7 +103,7 @@ static evbus *open_bus(const char *key, const char *value)
 {
     evbus *bus = bus_with("redis.path", address, "redis.ping.interval", "1h", "redis.ping.timeout",
                           "30s", "reconnect.backoff", "1ms", "reconnect.backoff.max", "10ms",
-                          "history.exclude", "live", key, value, NULL);
+                          "history.exclude", "live", "lease.ttl", "60s", key, value, NULL);
     expect_connected(bus, SOON);
     return buses[bus_count++] = bus;
 }
@@ -220,7 +237,9 @@ START_TEST(resent_events_do_not_hide_trimmed_ones)
     static atomic_int live;
     evbus *publisher = open_bus("failover.window", "60s"), *bus = open_bus(NULL, NULL);
     bus_subscribe(bus, "evbus.gap", NULL, count_gap, &gaps);
-    ck_assert_int_eq(evbus_sub_wait(bus_subscribe(bus, "t", NULL, handle_count, &live), SOON), 0);
+    ck_assert_int_eq(
+        evbus_sub_wait(bus_subscribe(bus, "t", NULL, handle_count, &live), suite_patience(SOON)),
+        0);
     evbus_sub *sub = bus_subscribe(bus, "t", "from=all size=1 deliver=workers", stop_at_29, &seen);
     for (int n = 1; n <= 30; n++) {
         if (n == 3)
@@ -277,6 +296,11 @@ START_TEST(closing_resends_the_window_or_warns)
     publish(publisher, "t", 0, 1, 10);
     follow(old, new);
     lead_to(_i ? old : new);
+    slow_down_clock();
+    evbus_close(publisher, 0);
+    expect_stat(publisher, "disconnects", 1, SOON);
+    if (_i) /* no master comes, so the limit has to expire */
+        evb_clock_set(NULL, NULL);
     ck_assert_int_eq(evbus_close(publisher, suite_patience(SOON)), 0);
     ck_assert_int_eq(stream_length(new), _i ? 0 : 10);
     ck_assert_int_eq(warnings.count, _i);
@@ -316,6 +340,7 @@ static int64_t gaps_after_rollback(const char *options, const char *second_windo
     publish(second, "t", 1, 1, 5);
     publish(first, "t", 0, 11, 20);
     await_event(0, 20);
+    slow_down_clock();
     server_kill(old);
     publish(first, "t", 0, 21, 21);
     publish(second, "t", 1, 6, 6);
@@ -345,6 +370,7 @@ START_TEST(resent_events_fill_a_rollback_during_a_replay)
     promote();
     publish(publisher, "t", 0, 11, 20);
     await_event(0, 20);
+    slow_down_clock();
     server_kill(old);
     publish(publisher, "t", 0, 21, 21);
     await_event(0, 21);

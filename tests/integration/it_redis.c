@@ -102,6 +102,8 @@ START_TEST(two_processes)
     struct wait wait = wait_for(SOON);
     while (recorder_received(&back) < count && wait_more(&wait))
         ;
+    while (strtol(peer_ask(peer, "totals"), NULL, 10) < count && wait_more(&wait))
+        ;
     ck_assert_str_eq(peer_ask(peer, "lost 0 %d", count), "");
     char totals[64];
     snprintf(totals, sizeof totals, "%d 0 0 0", count);

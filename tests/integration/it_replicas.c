@@ -62,7 +62,9 @@ START_TEST(one_wait_a_call)
 {
     evbus *bus = server_bus(master, "publish.replicas", "1", NULL);
     expect_connected(bus, SOON);
+    server_stop(master); /* so the events queue up, however slowly they are published */
     publish(bus, 5000);
+    server_continue(master);
     expect_count(&acked, 5000, SOON);
     char *stats = server_text(master, "INFO commandstats"),
          *wait = strstr(stats, "cmdstat_wait:calls=");

@@ -8,6 +8,7 @@
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <evbus_test.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -151,17 +152,29 @@ static long calls_of(struct server *server, const char *command)
     return calls;
 }
 
-/* A master without replicas refuses writes, and still answers 30 heartbeats of 100 ms. */
+static bool is_refused(void *bus)
+{
+    char *health = evbus_health_json(bus);
+    bool refused = strstr(health, "NOREPLICAS") != NULL;
+    evbus_string_free(health);
+    return refused;
+}
+
+/* A master without replicas refuses writes, and still answers heartbeats for 45 seconds. */
 START_TEST(window_stands_still_while_the_master_refuses)
 {
-    evbus *bus = open_with_file("2s");
+    evbus *bus = open_with_file("30s");
     publish(bus, 1, 10);
     flush(bus);
     ck_assert_int_eq(server_command(master, "CONFIG SET min-replicas-to-write 1"), 0);
     publish(bus, 11, 11);
-    long beats = calls_of(master, "hello") + 30;
-    for (struct wait w = wait_for(SOON); calls_of(master, "hello") < beats;)
-        ck_assert(wait_more(&w));
+    ck_assert(until(is_refused, bus, SOON));
+    for (int step = 0; step < 90; step++) {
+        long beats = calls_of(master, "hello");
+        ck_assert_int_ge(evbus_clock_advance(500, NULL, NULL), 0);
+        for (struct wait w = wait_for(SOON); calls_of(master, "hello") == beats;)
+            ck_assert(wait_more(&w));
+    }
     roll_back();
     flush(bus);
     expect_history(11);
@@ -223,7 +236,7 @@ START_TEST(window_in_the_file_is_no_backlog)
     ck_assert_int_eq(evbus_stat(bus, "outbox_events"), 0);
     flush(bus);
     ck_assert_int_eq(evbus_stat(bus, "failover_events"), 10);
-    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     bus_end(bus);
     server_continue(master);
     bus = open_with_file("1s");
@@ -240,7 +253,19 @@ START_TEST(window_in_the_file_is_no_backlog)
 }
 END_TEST
 
-/* Each WAIT blocks the connection for half a second while the replica is missing. */
+static atomic_int claimed;
+static long waits_at_claim;
+
+/* On the loop, which sends no further WAIT meanwhile. */
+static void on_claim(int result, void *node)
+{
+    ck_assert_int_ge(result, 0);
+    waits_at_claim = calls_of(node, "wait");
+    claimed = 1;
+}
+
+/* Each WAIT blocks the connection for half a second while the replica is missing, so a command
+ * must not queue behind one for each partition. */
 START_TEST(partitions_share_one_wait)
 {
     struct cluster cluster;
@@ -253,8 +278,10 @@ START_TEST(partitions_share_one_wait)
         bus_publish(bus, type, "1");
     }
     ck_assert_int_eq(evbus_flush(bus, 200), EVBUS_ETIMEDOUT);
-    ck_assert_int_ge(evbus_claim(bus, "key", 20000, suite_patience(SOON)), 0);
-    ck_assert_int_le(calls_of(cluster.node[0], "wait"), 6);
+    ck_assert_int_eq(evbus_claim_async(bus, "key", 60000, on_claim, cluster.node[0]), 0);
+    long waits = calls_of(cluster.node[0], "wait");
+    expect_count(&claimed, 1, SOON);
+    ck_assert_int_le(waits_at_claim - waits, 5);
     evbus_close(bus, 0);
     bus_end(bus);
     cluster_free(&cluster);

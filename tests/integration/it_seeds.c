@@ -128,7 +128,7 @@ static void start_server(void)
 
 static evbus *open_seed(int i)
 {
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     for (int v = 0; v < VARIABLES && seeds[i].set[v].name; v++)
         setenv(seeds[i].set[v].name, value_of(seeds[i].set[v].value), 1);
     ck_assert_msg(evbus_config_load_env(config, seeds[i].prefix) == 0, "%s: %s", seeds[i].who,

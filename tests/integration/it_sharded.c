@@ -14,13 +14,19 @@ enum { SOON = 15000, TYPES = 24 };
 
 static struct cluster cluster;
 
-static evbus *open_bus(const char *name)
+static evbus *open_with_timeout(const char *name, const char *timeout, const char *window)
 {
     evbus *bus = bus_with("redis.url", cluster.url, "bus.name", name, "cluster.patterns", "yes",
-                          "reconnect.backoff.max", "200ms", "request.timeout", "20s",
-                          "redis.ping.interval", "1s", "redis.ping.timeout", "500ms", NULL);
+                          "reconnect.backoff.max", "200ms", "lease.ttl", "60s",
+                          "redis.ping.interval", "1s", "redis.ping.timeout", timeout,
+                          "redis.connect.timeout", timeout, "failover.window", window, NULL);
     expect_connected(bus, SOON);
     return bus;
+}
+
+static evbus *open_bus(const char *name)
+{
+    return open_with_timeout(name, "30s", "60s");
 }
 
 static const char *type_of(int i)
@@ -176,8 +182,8 @@ START_TEST(shared_work)
             bus_unsubscribe(subs[--made]);
     }
     for (int i = 0; i < TYPES; i++) {
-        ck_assert_int_eq(evbus_claim(to[0], type_of(i), 5000, suite_patience(SOON)), 1);
-        ck_assert_int_eq(evbus_claim(to[1], type_of(i), 5000, suite_patience(SOON)), 0);
+        ck_assert_int_eq(evbus_claim(to[0], type_of(i), 60000, suite_patience(SOON)), 1);
+        ck_assert_int_eq(evbus_claim(to[1], type_of(i), 60000, suite_patience(SOON)), 0);
         ck_assert_int_eq(evbus_release(to[0], type_of(i)), 0);
     }
     bus_end(from);
@@ -314,12 +320,16 @@ END_TEST
 
 /* ---- a master dies ---- */
 
-/* Or falls silent. */
-START_TEST(a_master_dies)
+/* Only a timeout reveals a silent master. If one also ends a healthy connection, that must cost no
+ * event either. */
+static void survive_a_failover(bool silent, const char *window)
 {
+    const char *timeout = silent ? "500ms" : "30s";
     struct lane exact[TYPES] = {0}, pattern[TYPES] = {0};
     int round = 0;
-    evbus *from = open_bus("from"), *to = open_bus("to"), *all = open_bus("all");
+    evbus *from = open_with_timeout("from", timeout, window);
+    evbus *to = open_with_timeout("to", timeout, window);
+    evbus *all = open_with_timeout("all", timeout, window);
     for (int i = 0; i < TYPES; i++)
         bus_subscribe(to, type_of(i), NULL, follow, exact);
     bus_subscribe(all, "shop.*", NULL, follow, pattern);
@@ -327,7 +337,7 @@ START_TEST(a_master_dies)
     expect_connected(all, SOON);
     for (int n = 0; n < 50; n++, nap_us(5000))
         publish_round(from, round++);
-    if (_i == 0)
+    if (!silent)
         server_kill(cluster.node[1]);
     else
         server_stop(cluster.node[1]);
@@ -338,7 +348,7 @@ START_TEST(a_master_dies)
         publish_round(from, round++);
     expect_lanes(exact, round, "exact");
     expect_lanes(pattern, round, "pattern");
-    if (_i == 0) /* it comes back as a replica */
+    if (!silent) /* it comes back as a replica */
         server_run(cluster.node[1]);
     else
         server_continue(cluster.node[1]);
@@ -346,6 +356,19 @@ START_TEST(a_master_dies)
     bus_end(from);
     bus_end(to);
     bus_end(all);
+}
+
+START_TEST(a_master_dies)
+{
+    survive_a_failover(_i, "60s");
+}
+END_TEST
+
+/* The nodes detect the failure themselves, and the bus has the default failover.window. */
+START_TEST(a_successor_is_elected)
+{
+    cluster_detect_failures(&cluster);
+    survive_a_failover(_i, "3s");
 }
 END_TEST
 
@@ -370,6 +393,11 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tests, setup_replicas, teardown);
     tcase_set_timeout(tests, 200);
     tcase_add_loop_test(tests, a_master_dies, 0, 2);
+    suite_add_tcase(suite, tests);
+    tests = suite_realtime(tcase_create("election"));
+    tcase_add_checked_fixture(tests, setup_replicas, teardown);
+    tcase_set_timeout(tests, 200);
+    tcase_add_loop_test(tests, a_successor_is_elected, 0, 2);
     suite_add_tcase(suite, tests);
     tests = tcase_create("secured");
     tcase_set_timeout(tests, 200);

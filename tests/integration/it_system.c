@@ -197,7 +197,7 @@ END_TEST
 struct diary {
     pthread_mutex_t lock;
     char text[16384];   /* under lock */
-    evbus *_Atomic bus; /* publishes each line; NULL: nothing is published */
+    evbus *_Atomic bus; /* publishes each line about an event; NULL: nothing is published */
 };
 
 static void write_diary(int level, const char *line, void *user)
@@ -209,7 +209,7 @@ static void write_diary(int level, const char *line, void *user)
     if (strlen(diary->text) + strlen(line) + 2 < sizeof diary->text)
         strcat(strcat(diary->text, line), "\n");
     pthread_mutex_unlock(&diary->lock);
-    if (bus)
+    if (bus && strstr(line, "Event "))
         evbus_publish(bus, "line", NULL);
 }
 

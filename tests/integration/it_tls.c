@@ -62,7 +62,7 @@ static const char *known(const char *value)
 static evbus *open_bus(const char *scheme, const char *host, int port, const char *settings)
 {
     char url[128], copy[512], *state = NULL;
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     snprintf(url, sizeof url, "%s://%s:%d", scheme, host, port);
     snprintf(copy, sizeof copy, "%s", settings);
     ck_assert_int_eq(evbus_config_set(config, "redis.url", url), 0);

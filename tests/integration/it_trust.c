@@ -20,7 +20,7 @@ static int sent;
 static void open_reader(void)
 {
     to = server_bus(server, "bus.name", "to", "redis.ping.interval", "300ms", "reconnect.backoff",
-                    "1ms", "reconnect.backoff.max", "10ms", NULL);
+                    "1ms", "reconnect.backoff.max", "10ms", "lease.ttl", "60s", NULL);
     expect_connected(to, SOON);
 }
 

@@ -31,7 +31,7 @@ static void teardown(void)
 static evbus *open_bus(const char *key, const char *value)
 {
     evbus *bus = bus_with("redis.url", cluster.url, "cluster.sharding", "no",
-                          "reconnect.backoff.max", "200ms", key, value, NULL);
+                          "reconnect.backoff.max", "200ms", "lease.ttl", "60s", key, value, NULL);
     expect_connected(bus, SOON);
     return bus;
 }
