@@ -21,19 +21,23 @@ static struct traffic *traffic;
 static bool kept;  /* with history */
 static bool often; /* breaks follow each other within seconds: by default the waits would grow */
 
-/* Two processes under traffic; the server runs if `up`. */
+/* Two processes under traffic; the server runs if `up`. The promised times hold for the
+ * default timeouts. */
 static void open_all(bool up, bool with_history)
 {
     const char *longest = often ? "200ms" : "2s";
-    char settings[120];
+    char settings[160];
     kept = with_history;
-    snprintf(settings, sizeof settings, "bus.name=peer reconnect.backoff.max=%s%s", longest,
-             kept ? "" : " history.enabled=no");
+    snprintf(
+        settings, sizeof settings,
+        "bus.name=peer redis.ping.timeout=2s redis.connect.timeout=5s reconnect.backoff.max=%s%s",
+        longest, kept ? "" : " history.enabled=no");
     server = server_plan(false, NULL);
     if (up)
         server_run(server);
     bus = server_bus(server, "outbox.events", "1000000", "history.enabled", kept ? "yes" : "no",
-                     "reconnect.backoff.max", longest, NULL);
+                     "reconnect.backoff.max", longest, "redis.ping.timeout", "2s",
+                     "redis.connect.timeout", "5s", NULL);
     peer = peer_start(server, settings);
     peer_ask(peer, "gaps");
     peer_ask(peer, "record traffic.* size=10000000 bytes=4GiB");
