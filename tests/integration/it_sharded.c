@@ -292,10 +292,13 @@ END_TEST
 static const char *const tags[] = {"0",   "654", "10",  "36",  "193", "634",
                                    "737", "522", "102", "440", "408", "496"};
 
+/* After a heartbeat that a migration has refused, the next one waits for redis.ping.timeout. */
 START_TEST(slots_move)
 {
     struct lane exact[TYPES] = {0}, pattern[TYPES] = {0};
-    evbus *from = open_bus("from"), *to = open_bus("to"), *all = open_bus("all");
+    evbus *from = open_with_timeout("from", "500ms", "60s");
+    evbus *to = open_with_timeout("to", "500ms", "60s");
+    evbus *all = open_with_timeout("all", "500ms", "60s");
     int round = 0;
     for (int i = 0; i < TYPES; i++)
         bus_subscribe(to, type_of(i), NULL, follow, exact);

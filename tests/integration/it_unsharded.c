@@ -148,11 +148,16 @@ START_TEST(messages_lost_between_nodes_are_recovered)
 }
 END_TEST
 
+/* After a heartbeat that the migration has refused, the next one waits for redis.ping.timeout. */
 START_TEST(idle_buses_follow_the_slot)
 {
-    evbus *with = open_bus("redis.ping.interval", "100ms");
-    evbus *without = bus_with("redis.url", cluster.url, "cluster.sharding", "no", "history.enabled",
-                              "no", "redis.ping.interval", "100ms", NULL);
+    evbus *with =
+        bus_with("redis.url", cluster.url, "cluster.sharding", "no", "reconnect.backoff.max",
+                 "200ms", "redis.ping.interval", "100ms", "redis.ping.timeout", "2s", NULL);
+    evbus *without =
+        bus_with("redis.url", cluster.url, "cluster.sharding", "no", "history.enabled", "no",
+                 "redis.ping.interval", "100ms", "redis.ping.timeout", "2s", NULL);
+    expect_connected(with, SOON);
     expect_connected(without, SOON);
     cluster_move(&cluster, evb_slot_of("0"), 0);
     expect_stat(with, "connects", 2, SOON);
