@@ -1,5 +1,6 @@
 /* bus.c - buses of tests. */
 #include "harness/bus.h"
+#include "config/config.h"
 #include "harness/check.h"
 #include <jansson.h>
 #include <stdarg.h>
@@ -78,18 +79,33 @@ evbus *server_bus(struct server *server, ...)
     return open_and_free(config);
 }
 
-evbus *bus_with(const char *key, ...)
+static evbus_config *with_pairs(evbus_config *config, const char *key, va_list args)
 {
-    evbus_config *config = patient_config();
-    va_list args;
     ck_assert_ptr_nonnull(config);
-    va_start(args, key);
     if (key) {
         if (evbus_config_set(config, key, va_arg(args, const char *)) != 0)
             ck_abort_msg("%s", evbus_last_error());
         set_pairs(config, args);
     }
+    return config;
+}
+
+/* Any redis.* setting turns Redis on, so a local bus must not start from patient_config(). */
+evbus *bus_with(const char *key, ...)
+{
+    evbus_config *config = evbus_config_new();
+    va_list args;
+    ck_assert_int_eq(evbus_config_set(config, "request.timeout", "30s"), 0);
+    ck_assert_int_eq(evbus_config_set(config, "close.timeout", "30s"), 0);
+    va_start(args, key);
+    with_pairs(config, key, args);
     va_end(args);
+    if (evb_config_wants_redis(config)) {
+        evbus_config_free(config);
+        va_start(args, key);
+        config = with_pairs(patient_config(), key, args);
+        va_end(args);
+    }
     return open_and_free(config);
 }
 
