@@ -2,6 +2,7 @@
 #include "harness/clock.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <evbus_test.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -53,4 +54,19 @@ void clock_server_set(struct server *server, int64_t ahead_s)
             break;
         ck_assert_msg(wait_more(&wait), "the server's clock is off by %lld ms", (long long)off_ms);
     }
+}
+
+/* A long pause can make the wait time out. The clocks have moved, and the work follows. */
+bool clock_advance(int64_t ms, void (*moved)(void *unused))
+{
+    int rc = evbus_clock_advance(ms, moved, NULL);
+    return rc >= 0 || rc == EVBUS_ETIMEDOUT;
+}
+
+bool clock_await_replies(evbus *bus)
+{
+    evbus_list *list = evbus_history(bus, "source=redis limit=1", suite_patience(0));
+    bool answered = list != NULL;
+    evbus_list_free(list);
+    return answered;
 }

@@ -1,6 +1,7 @@
 /* leader_member.c - both sides of a process that may lead. */
 #include "harness/leader_member.h"
 #include "harness/bus.h"
+#include "harness/clock.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -71,6 +72,24 @@ void leader_member_end(struct leader_member *member)
     ck_assert_msg(status == 0, "%s ended with %d", member->book, status);
 }
 
+void leader_member_advance(struct leader_member *member, int ms)
+{
+    ck_assert_int_eq(leader_member_ask(member, "advance %d", ms), 0);
+}
+
+void leader_member_expect(struct leader_member *member, const char *command, long long least)
+{
+    long long answer;
+    for (struct wait wait = wait_for(0);
+         (answer = leader_member_ask(member, "%s", command)) < least;)
+        ck_assert_msg(wait_more(&wait), "%s: %lld, expected at least %lld", command, answer, least);
+}
+
+void leader_expire_lease(struct server *server)
+{
+    ck_assert_int_eq(server_command(server, "HSET evbus:leader:{0}:c until 1"), 0);
+}
+
 /* ---- the member ---- */
 
 static struct {
@@ -78,6 +97,7 @@ static struct {
     evbus_sub *sub, *changes;
     int book;
     atomic_int hold_ms;
+    atomic_int gate; /* the first event that blocks; 0: none */
     const char *pattern, *options;
 } self;
 
@@ -115,6 +135,8 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
     }
     snprintf(what, sizeof what, "%d", event_number(event));
     note(at_us, fence, "event", what);
+    while (self.gate && event_number(event) >= self.gate)
+        nap_us(1000);
     if (self.hold_ms)
         nap_us(self.hold_ms * INT64_C(1000));
     return 0;
@@ -186,6 +208,12 @@ static long long unsubscribe(void)
     return rc;
 }
 
+static void open_gate(void *unused)
+{
+    (void)unused;
+    self.gate = 0;
+}
+
 static long long obey(char *line)
 {
     char word[20] = "", name[40] = "";
@@ -202,6 +230,12 @@ static long long obey(char *line)
         return evbus_sub_stat(self.sub, name);
     if (!strcmp(word, "hold"))
         return atomic_exchange(&self.hold_ms, first);
+    if (!strcmp(word, "gate"))
+        return atomic_exchange(&self.gate, first);
+    if (!strcmp(word, "advance"))
+        return clock_advance(first, open_gate) ? 0 : -1;
+    if (!strcmp(word, "replies"))
+        return clock_await_replies(self.bus) ? 0 : -1;
     if (!strcmp(word, "publish"))
         return publish(first, last);
     if (!strcmp(word, "cpu"))
