@@ -1,6 +1,7 @@
 /* it_fencing.c - fencing tokens never decrease for a bus that has seen a higher one. The tests roll
  * the lease back by writing an earlier state of its key, as a promoted replica would have it. */
 #include "harness/bus.h"
+#include "harness/clock.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdlib.h>
@@ -10,7 +11,7 @@
 
 /* Above the server's time, so that the clock alone cannot produce a higher token. */
 static const long long high = 9000000000000;
-enum { SOON = 10000 };
+enum { SOON = 10000, TTL_MS = 600000 };
 
 static struct server *server;
 static evbus *bus;
@@ -61,7 +62,7 @@ static void begin(void)
     decreases = 0;
     handled = 0;
     server = server_start("");
-    bus = server_bus(server, "lease.ttl", "1s", "workers", "1", NULL);
+    bus = server_bus(server, "lease.ttl", "10m", "redis.ping.timeout", "1h", "workers", "1", NULL);
     bus_subscribe(bus, "evbus.leader", NULL, on_change, NULL);
     expect_connected(bus, SOON);
 }
@@ -81,11 +82,19 @@ static void set_lease(const char *owner, long long token, int left_ms)
                    now_ms + left_ms, now_ms - 1000);
 }
 
+/* Makes the bus renew its lease, or ask again as a candidate, within a few calls. */
+static void pass_time(void)
+{
+    ck_assert(clock_await_replies(bus));
+    ck_assert(clock_advance(TTL_MS / 4, NULL));
+    ck_assert(clock_await_replies(bus));
+}
+
 static void expect_seen_above(long long token)
 {
     struct wait wait = wait_for(SOON);
     while (highest <= token && !decreases && wait_more(&wait))
-        ;
+        pass_time();
     ck_assert_int_gt(highest, token);
 }
 
@@ -93,13 +102,13 @@ static void expect_leading_above(long long token)
 {
     struct wait wait = wait_for(SOON);
     while (evbus_sub_stat(sub, "leading") <= token && !decreases && wait_more(&wait))
-        ;
+        pass_time();
     ck_assert_int_gt(evbus_sub_stat(sub, "leading"), token);
 }
 
 static void follow_high_token(void)
 {
-    set_lease("other", high, 1000);
+    set_lease("other", high, TTL_MS);
     subscribe();
     expect_seen_above(high - 1);
 }
@@ -107,7 +116,7 @@ static void follow_high_token(void)
 START_TEST(rollback_names_this_bus_again)
 {
     follow_high_token();
-    set_lease(evbus_node(bus), 7, _i ? 60000 : -1);
+    set_lease(evbus_node(bus), 7, _i ? TTL_MS : -1);
     expect_leading_above(high);
 }
 END_TEST
@@ -117,7 +126,7 @@ START_TEST(rollback_to_an_earlier_term_of_the_leader)
     set_lease("other", high, -1);
     subscribe();
     long long token = evbus_sub_stat(sub, "leading");
-    set_lease(evbus_node(bus), 7, 60000);
+    set_lease(evbus_node(bus), 7, TTL_MS);
     expect_leading_above(token);
 }
 END_TEST
@@ -126,7 +135,7 @@ END_TEST
 START_TEST(rollback_names_another_leader)
 {
     follow_high_token();
-    set_lease("earlier", 7, 60000);
+    set_lease("earlier", 7, TTL_MS);
     expect_seen_above(high);
     char *stored = server_text(server, "HGET " KEY " fence");
     ck_assert_int_gt(strtoll(stored, NULL, 10), high);
@@ -175,7 +184,11 @@ START_TEST(queued_events_carry_the_current_token)
     while (evbus_sub_stat(sub, "queued") < 2 && wait_more(&wait))
         ;
     server_command(server, "HSET " KEY " fence %lld", high);
-    expect_seen_above(high - 1);
+    /* The clocks cannot advance while a handler blocks, but a new member causes a renewal too. */
+    bus_subscribe(bus, "other", "leader=c", on_event, NULL);
+    while (highest < high && wait_more(&wait))
+        ;
+    ck_assert_int_ge(highest, high);
     blocked = false;
     expect_count(&handled, 3, SOON);
 }

@@ -1,5 +1,8 @@
-/* it_leader.c - leader=NAME: three processes, of which one handles, whatever happens to it. */
+/* it_leader.c - leader=NAME: three processes, of which one handles, whatever happens to it.
+ * Except in real-time cases, a lease expires only when the test expires it in Redis and advances the
+ * members' clocks. */
 #include "harness/bus.h"
+#include "harness/process.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -9,9 +12,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 
-enum { MEMBERS = 3, SOON = 20000, TTL_MS = 1000 };
+enum { MEMBERS = 3, SOON = 20000, SHORT_TTL_MS = 1000, GATE = 20 };
+enum { EXPIRY_MS = LEADER_TTL_MS + 100 }; /* candidates add a random delay */
 
 #define FAST "reconnect.backoff=10ms reconnect.backoff.max=50ms redis.ping.interval=300ms "
 
@@ -31,7 +34,8 @@ static void begin(const char *pattern, const char *options, const char *settings
         snprintf(members[i].book, sizeof members[i].book, "%s/book.%d", suite_folder(), i);
         snprintf(members[i].pattern, sizeof members[i].pattern, "%s", pattern);
         snprintf(members[i].options, sizeof members[i].options, "%s", options);
-        snprintf(members[i].settings, sizeof members[i].settings, "bus.name=m%d %s", i, settings);
+        snprintf(members[i].settings, sizeof members[i].settings,
+                 "bus.name=m%d " LEADER_LONG_LEASE "%s", i, settings);
         remove(members[i].book);
         leader_member_start(&members[i], server);
         ck_assert_int_eq(leader_member_ask(&members[i], "wait %d", suite_patience(SOON)), 0);
@@ -126,6 +130,63 @@ static void await_leader(int not_this)
     ck_assert_int_ne(who, not_this);
 }
 
+static void expect_calls(int member, size_t count)
+{
+    for (struct wait wait = wait_for(SOON); calls_of(member) < count && wait_more(&wait);)
+        continue;
+    ck_assert_uint_eq(calls_of(member), count);
+}
+
+/* Advances a member's clocks, and waits for the reply to what it then asks Redis. */
+static void pass_time(int member, int ms)
+{
+    ck_assert_int_eq(leader_member_ask(&members[member], "replies"), 0);
+    leader_member_advance(&members[member], ms);
+    ck_assert_int_eq(leader_member_ask(&members[member], "replies"), 0);
+}
+
+static void pass_time_for_others(int who)
+{
+    for (int i = 0; i < MEMBERS; i++)
+        if (i != who)
+            pass_time(i, EXPIRY_MS);
+}
+
+/* Ends the lease of a leader that is dead or suspended. */
+static void expire_for_others(int who)
+{
+    leader_expire_lease(server);
+    for (int i = 0; i < MEMBERS; i++)
+        if (i != who)
+            leader_member_advance(&members[i], EXPIRY_MS);
+}
+
+/* The lease expires during the outage, for Redis and for its holder. */
+static void begin_outage(int who)
+{
+    long long disconnects[MEMBERS];
+    for (int i = 0; i < MEMBERS; i++)
+        disconnects[i] = leader_member_ask(&members[i], "stat disconnects");
+    process_suspend(members[who].child.pid); /* so that it does not renew the lease */
+    leader_expire_lease(server);
+    server_kill(server);
+    kill(members[who].child.pid, SIGCONT);
+    for (int i = 0; i < MEMBERS; i++)
+        leader_member_expect(&members[i], "stat disconnects", disconnects[i] + 1);
+    leader_member_advance(&members[who], EXPIRY_MS);
+}
+
+/* The others reconnect first, and find the lease expired. */
+static void end_outage(int who)
+{
+    process_suspend(members[who].child.pid);
+    server_run(server);
+    for (int i = 0; i < MEMBERS; i++)
+        if (i != who)
+            ck_assert_int_eq(leader_member_ask(&members[i], "wait %d", suite_patience(SOON)), 0);
+    kill(members[who].child.pid, SIGCONT);
+}
+
 static const char *const ways[] = {"leader=c", "leader=c deliver=workers key=all",
                                    "leader=c size=20 scope=redis"};
 
@@ -145,9 +206,9 @@ START_TEST(one_handles)
 END_TEST
 
 /* What came between death and takeover, and what the dead one had in hand, comes to the next. */
-START_TEST(killed)
+static void kill_leaders(const char *options, bool in_real_time)
 {
-    begin("t.*", ways[_i], "workers=3 lease.ttl=1s");
+    begin("t.*", options, in_real_time ? "workers=3 lease.ttl=1s" : "workers=3");
     int done = 0;
     for (int round = 0; round < 3; round++) {
         int who = leader();
@@ -157,26 +218,41 @@ START_TEST(killed)
         int64_t fence = leader_member_ask(&members[who], "sub leading");
         leader_member_kill(&members[who]);
         publish(done + 51, done + 100);
+        if (!in_real_time)
+            expire_for_others(who);
         done += 100;
         int more = expect_handled(done);
         struct leader_book book = read_books();
         int64_t took_us = leader_book_next_us(&book, killed_us, fence) - killed_us;
         leader_book_free(&book);
-        printf("figure: takeover after kill -9: %lld ms (lease.ttl=1s), %d handled again\n",
-               (long long)took_us / 1000, more);
         ck_assert_int_gt(took_us, 0);
-        ck_assert_int_lt(took_us, suite_promise(5 * TTL_MS) * INT64_C(1000));
+        if (in_real_time) {
+            printf("figure: takeover after kill -9: %lld ms (lease.ttl=1s), %d handled again\n",
+                   (long long)took_us / 1000, more);
+            ck_assert_int_lt(took_us, suite_promise(5 * SHORT_TTL_MS) * INT64_C(1000));
+        }
         leader_member_start(&members[who], server);
         ck_assert_int_eq(leader_member_ask(&members[who], "wait %d", suite_patience(SOON)), 0);
     }
     end();
 }
+
+START_TEST(killed)
+{
+    kill_leaders(ways[_i], false);
+}
+END_TEST
+
+START_TEST(takeover_after_a_kill_is_prompt)
+{
+    kill_leaders(ways[_i], true);
+}
 END_TEST
 
 /* Nobody waits for a lease that was given back, however long it was to last. */
-START_TEST(clean_end)
+static void end_leaders(int within_ms)
 {
-    begin("t.*", ways[0], "lease.ttl=60s");
+    begin("t.*", ways[0], "");
     for (int round = 0; round < 4; round++) {
         int who = leader();
         int64_t left_us = leader_boot_us();
@@ -186,7 +262,7 @@ START_TEST(clean_end)
             leader_member_ask(&members[who], "unsubscribe");
         publish(round * 50 + 1, round * 50 + 50);
         ck_assert_int_eq(expect_handled(round * 50 + 50), 0); /* the place went with it */
-        ck_assert_int_lt(leader_boot_us() - left_us, suite_promise(3000) * INT64_C(1000));
+        ck_assert_int_lt(leader_boot_us() - left_us, within_ms * INT64_C(1000));
         if (round % 2)
             leader_member_start(&members[who], server);
         else
@@ -196,6 +272,17 @@ START_TEST(clean_end)
     }
     end();
 }
+
+START_TEST(clean_end)
+{
+    end_leaders(LEADER_TTL_MS / 2);
+}
+END_TEST
+
+START_TEST(takeover_after_a_clean_end_is_prompt)
+{
+    end_leaders(suite_promise(3000));
+}
 END_TEST
 
 /* ---- stopped, and going on ---- */
@@ -203,28 +290,29 @@ END_TEST
 /* It had events in hand, and begins no call with them when it may run again. */
 START_TEST(stopped)
 {
-    begin("t.*", _i ? "leader=c deliver=workers key=all" : "leader=c", "workers=2 lease.ttl=1s");
+    begin("t.*", _i ? "leader=c deliver=workers key=all" : "leader=c", "workers=2");
     int who = leader();
-    leader_member_ask(&members[who], "hold 5");
+    leader_member_ask(&members[who], "gate %d", GATE);
     publish(1, 200);
-    struct wait wait = wait_for(SOON);
-    while (calls_of(who) < 20 && wait_more(&wait))
-        ;
-    kill(members[who].child.pid, SIGSTOP);
-    ck_assert_int_eq(waitpid(members[who].child.pid, NULL, WUNTRACED), members[who].child.pid);
-    size_t before = calls_of(who); /* it runs on for a moment after kill(2) */
-    expect_handled(200);           /* by somebody else */
+    expect_calls(who, GATE);
+    if (_i) /* on the loop, the handler blocks the receiving too */
+        leader_member_expect(&members[who], "sub queued", 1);
+    process_suspend(members[who].child.pid);
+    expire_for_others(who);
+    expect_handled(200); /* by somebody else */
     publish(201, 220);
     expect_handled(220);
     kill(members[who].child.pid, SIGCONT);
+    leader_member_advance(&members[who], EXPIRY_MS);
     publish(221, 300);
     expect_handled(300);
-    ck_assert_uint_eq(calls_of(who), before);
-    wait = wait_for(SOON); /* its loop has to run again to know */
+    ck_assert_uint_eq(calls_of(who), GATE);
+    struct wait wait = wait_for(SOON); /* its loop has to run again to know */
     while (leader_member_ask(&members[who], "sub leading") != 0 && wait_more(&wait))
         ;
     ck_assert_int_eq(leader_member_ask(&members[who], "sub leading"), 0);
-    ck_assert_int_gt(leader_member_ask(&members[who], "stat not_leading"), 0);
+    leader_member_expect(&members[who], "stat not_leading", 1);
+    leader_member_expect(&members[who], "stat leases_lost", 1);
     ck_assert_int_eq(leader_member_ask(&members[who], "stat leases_lost"), 1);
     end();
 }
@@ -234,22 +322,18 @@ END_TEST
  * meanwhile comes again, in order, and nothing twice. */
 START_TEST(cut_off_and_alone)
 {
-    begin("t.*", "leader=c deliver=workers key=all", "workers=2 lease.ttl=1s");
+    begin("t.*", "leader=c deliver=workers key=all", "workers=2");
     for (int i = 1; i < MEMBERS; i++)
         leader_member_end(&members[i]);
-    leader_member_ask(&members[0], "hold 5");
+    leader_member_ask(&members[0], "gate %d", GATE);
     publish(1, 300);
-    struct wait wait = wait_for(SOON);
-    while (calls_of(0) < 20 && wait_more(&wait))
-        ;
+    expect_calls(0, GATE);
+    leader_member_expect(&members[0], "sub queued", 1);
+    leader_expire_lease(server);
     server_stop(server);
-    size_t before, after = calls_of(0);
-    do { /* until the lease has ended */
-        before = after;
-        nap_us(1300000);
-        after = calls_of(0);
-    } while (after != before && wait_more(&wait));
-    ck_assert_uint_lt(after, 300);
+    leader_member_advance(&members[0], EXPIRY_MS);
+    leader_member_advance(&members[0], EXPIRY_MS); /* the reply to its renewal is too late, too */
+    ck_assert_uint_eq(calls_of(0), GATE);
     server_continue(server);
     ck_assert_int_eq(expect_handled(300), 0);
     end();
@@ -260,11 +344,11 @@ END_TEST
 
 START_TEST(redis_away)
 {
-    begin("t.*", "leader=c", "lease.ttl=1s " FAST);
+    begin("t.*", "leader=c", FAST);
     int who = leader();
     publish(1, 100);
     expect_handled(100);
-    server_kill(server);
+    begin_outage(who);
     expect_mode(from, EVBUS_MODE_DEGRADED, SOON);
     struct wait wait = wait_for(SOON);
     while (leader() != -1 && wait_more(&wait))
@@ -275,7 +359,7 @@ START_TEST(redis_away)
     publish(121, 150);
     nap_us(100000);
     ck_assert_uint_eq(calls_of(who), before);
-    server_run(server);
+    end_outage(who);
     expect_all(150);
     ck_assert_int_eq(leader(), who); /* the others let it come first */
     end();
@@ -286,21 +370,18 @@ END_TEST
 START_TEST(away_last)
 {
     const char *options[] = {"leader=c away=last", "leader=c away=last deliver=workers key=all"};
-    /* The others let it come first for as long as a lease lasts: long enough for a busy machine. */
-    begin("t.*", options[_i], "workers=2 lease.ttl=3s " FAST);
+    begin("t.*", options[_i], "workers=2 " FAST);
     int who = leader(), other = (who + 1) % MEMBERS, done = 0;
     for (int round = 0; round < 2; round++) {
         publish(done + 1, done + 50);
         expect_all(done + 50);
         long long lost = leader_member_ask(&members[who], "stat leases_lost");
-        server_kill(server);
-        struct wait wait = wait_for(SOON);
-        while (leader_member_ask(&members[who], "stat leases_lost") <= lost && wait_more(&wait))
-            ;
+        begin_outage(who);
+        leader_member_expect(&members[who], "stat leases_lost", lost + 1);
         leader_member_ask(&members[who], "publish %d %d", done + 51, done + 100);
         expect_all(done + 100); /* while Redis is away */
         leader_member_ask(&members[other], "publish %d %d", done + 101, done + 120);
-        server_run(server);
+        end_outage(who);
         ck_assert_int_eq(expect_all(done += 120), 0);
         ck_assert_int_eq(leader(), who);
         leader_member_ask(&members[who], "publish %d %d", done + 1, done + 30);
@@ -344,13 +425,16 @@ END_TEST
 /* The number rises though Redis has forgotten it, and who led goes on. */
 START_TEST(flushed)
 {
-    begin("t.*", "leader=c", "lease.ttl=1s");
+    begin("t.*", "leader=c", "");
     int who = leader();
     publish(1, 50);
     ck_assert_int_eq(expect_handled(50), 0);
     for (int round = 1; round <= 3; round++) {
         long long fence = leader_member_ask(&members[who], "sub leading");
         server_command(server, "FLUSHALL");
+        pass_time_for_others(who);             /* they find no lease, and wait for its holder */
+        pass_time(who, LEADER_TTL_MS / 3 + 1); /* it renews the lease */
+        pass_time_for_others(who);
         struct wait wait = wait_for(SOON);
         while (leader_member_ask(&members[who], "sub leading") == fence && wait_more(&wait))
             ;
@@ -360,9 +444,12 @@ START_TEST(flushed)
         ck_assert_int_eq(leader(), who);
     }
     long long fence = leader_member_ask(&members[who], "sub leading");
-    server_command(server, "FLUSHALL");
     leader_member_kill(&members[who]);
+    server_command(server, "FLUSHALL");
     publish(201, 210);
+    pass_time_for_others(who);
+    ck_assert_int_eq(leader(), -1); /* the lost lease may still be valid */
+    pass_time_for_others(who);
     await_leader(who);
     ck_assert_int_gt(leader_member_ask(&members[leader()], "sub leading"), fence);
     end();
@@ -382,16 +469,23 @@ static bool has_polled(int member, const char *reason)
     return found;
 }
 
+static void expect_takeover_poll(int member)
+{
+    for (struct wait wait = wait_for(SOON); !has_polled(member, "takeover");)
+        ck_assert(wait_more(&wait));
+}
+
 START_TEST(without_history)
 {
-    begin("t.*", "leader=c", "lease.ttl=1s history.enabled=no");
+    begin("t.*", "leader=c", "history.enabled=no");
     int who = leader();
     publish(1, 100);
     ck_assert_int_eq(expect_handled(100), 0);
-    ck_assert(has_polled(who, "takeover"));
+    expect_takeover_poll(who);
     leader_member_kill(&members[who]);
+    expire_for_others(who);
     await_leader(who);
-    ck_assert(has_polled(leader(), "takeover")); /* what came meanwhile is for it to find */
+    expect_takeover_poll(leader()); /* what came meanwhile is for it to find */
     publish(101, 150);
     ck_assert_int_eq(expect_handled(150), 0);
     leader_member_ask(&members[leader()], "publish 151 200");
@@ -421,5 +515,10 @@ int main(int argc, char **argv)
     tcase_add_test(away, closed_alone);
     tcase_add_loop_test(away, away_last, 0, 2);
     suite_add_tcase(suite, away);
+    TCase *realtime = suite_realtime(tcase_create("realtime"));
+    suite_set_timeout(realtime, 120);
+    tcase_add_loop_test(realtime, takeover_after_a_kill_is_prompt, 0, 3);
+    tcase_add_test(realtime, takeover_after_a_clean_end_is_prompt);
+    suite_add_tcase(suite, realtime);
     return suite_run(suite, argc, argv);
 }

@@ -1,15 +1,17 @@
 /* it_poll.c - poll=: the handler looks for itself while Redis is away, and once when it is back. */
 #include "harness/bus.h"
+#include "harness/process.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include "harness/leader_book.h"
 #include "harness/leader_member.h"
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000, INTERVAL_MS = 100 };
+enum { SOON = 30000, INTERVAL_MS = 100, BUSY_EVENTS = 20 };
 
 static struct server *server;
 static evbus *bus;
@@ -17,7 +19,9 @@ static evbus *bus;
 static struct {
     atomic_int away, back, interval, takeover, events, running, nested;
     atomic_int hold_ms;
-    char since[40]; /* of the last poll; read when nothing comes any more */
+    atomic_bool blocks; /* polls do not return meanwhile */
+    atomic_int early;   /* polls that began before BUSY_EVENTS events were handled */
+    char since[40];     /* of the last poll; read when nothing comes any more */
 } seen;
 
 static void note_since(const char *data)
@@ -36,6 +40,9 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
     atomic_fetch_add(&seen.nested, atomic_fetch_add(&seen.running, 1) > 0 && poll);
     if (poll)
         note_since(data);
+    atomic_fetch_add(&seen.early, poll && seen.events < BUSY_EVENTS);
+    while (poll && seen.blocks)
+        nap_us(1000);
     if (seen.hold_ms)
         nap_us(seen.hold_ms * INT64_C(1000));
     atomic_fetch_sub(&seen.running, 1);
@@ -51,6 +58,14 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
 static int polls(void)
 {
     return seen.away + seen.back + seen.interval + seen.takeover;
+}
+
+/* A call is counted after its handler has returned. */
+static void expect_sub_stat(evbus_sub *sub, const char *name, int64_t value)
+{
+    for (struct wait wait = wait_for(SOON); evbus_sub_stat(sub, name) < value && wait_more(&wait);)
+        continue;
+    ck_assert_int_eq(evbus_sub_stat(sub, name), value);
 }
 
 static void begin(void)
@@ -74,6 +89,7 @@ static const char *const ways[] = {"poll=100ms", "poll=yes deliver=workers", "po
 /* Nothing while connected; at the interval while away; once afterwards. */
 START_TEST(away_and_back)
 {
+    int64_t connecting_us = now_wall_us();
     begin();
     evbus_sub *sub = bus_subscribe(bus, "t.*", ways[_i], on_event, NULL);
     ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
@@ -84,15 +100,18 @@ START_TEST(away_and_back)
         int64_t from_us = now_wall_us();
         server_kill(server);
         expect_count(&seen.away, before + 3, SOON);
-        ck_assert_int_ge(now_wall_us() - from_us, suite_sanitized() ? 0 : 290000);
+        int64_t noticed_us = now_wall_us();
+        ck_assert_int_ge(noticed_us - from_us, suite_sanitized() ? 0 : 290000);
         server_run(server);
         expect_count(&seen.back, round, SOON);
         nap_us(3 * INTERVAL_MS * 1000);
         ck_assert_int_eq(seen.back, round);
-        ck_assert_int_le(time_us_of(seen.since), from_us + 1000000);
-        ck_assert_int_ge(time_us_of(seen.since), from_us - 10000000);
+        ck_assert_int_le(time_us_of(seen.since), noticed_us - 2 * INTERVAL_MS * 1000);
+        ck_assert_int_ge(time_us_of(seen.since), connecting_us - 1000);
+        connecting_us = noticed_us;
     }
-    ck_assert_int_eq(evbus_sub_stat(sub, "polled"), polls());
+    expect_sub_stat(sub, "polled", polls());
+    expect_stat(bus, "polls", polls(), SOON);
     ck_assert_int_eq(evbus_stat(bus, "polls"), polls());
     ck_assert_int_eq(evbus_sub_stat(sub, "delivered"), seen.events);
     ck_assert_int_eq(seen.events, 0);
@@ -113,7 +132,7 @@ START_TEST(always)
     expect_count(&seen.interval, 5, SOON);
     bus_publish(bus, "t.a", "1");
     expect_count(&seen.events, 1, SOON);
-    ck_assert_int_eq(evbus_sub_stat(sub, "delivered"), 1);
+    expect_sub_stat(sub, "delivered", 1);
     bus_unsubscribe(sub);
     int after = polls();
     nap_us(3 * INTERVAL_MS * 1000);
@@ -129,15 +148,18 @@ START_TEST(busy)
                                             "poll=20ms when=always deliver=workers key=all",
                                             "poll=20ms when=always deliver=workers key=none"};
     begin();
-    evbus_sub *sub = bus_subscribe(bus, "t.*", busy_ways[_i], on_event, NULL);
+    seen.blocks = true;
     seen.hold_ms = 30;
-    for (int n = 0; n < 20; n++)
+    evbus_sub *sub = bus_subscribe(bus, "t.*", busy_ways[_i], on_event, NULL);
+    expect_count(&seen.early, 1, SOON); /* it is busy from now on */
+    for (int n = 0; n < BUSY_EVENTS; n++)
         bus_publish(bus, "t.a", "1");
-    expect_count(&seen.events, 20, SOON);
-    ck_assert_int_le(seen.interval, 2); /* before the first, or behind the last */
+    seen.blocks = false;
+    expect_count(&seen.events, BUSY_EVENTS, SOON);
+    ck_assert_int_eq(seen.early, 1);
     expect_count(&seen.interval, 4, SOON);
     ck_assert_int_eq(seen.nested, 0);
-    ck_assert_int_le(evbus_sub_stat(sub, "peak"), 20);
+    ck_assert_int_le(evbus_sub_stat(sub, "peak"), BUSY_EVENTS);
     end();
 }
 END_TEST
@@ -146,7 +168,7 @@ END_TEST
 START_TEST(back_waits)
 {
     begin();
-    bus_subscribe(bus, "t.*", "poll=10s deliver=workers key=all", on_event, NULL);
+    bus_subscribe(bus, "t.*", "poll=10m deliver=workers key=all", on_event, NULL);
     server_kill(server);
     expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
     seen.hold_ms = 50;
@@ -171,7 +193,7 @@ START_TEST(local_only)
     for (int n = 0; n < 4; n++)
         bus_publish(local, "t.a", "1");
     expect_count(&seen.events, 3, SOON);
-    ck_assert_int_eq(evbus_sub_stat(sub, "delivered"), 3);
+    expect_sub_stat(sub, "delivered", 3);
     int after = polls();
     nap_us(INTERVAL_MS * 2000);
     ck_assert_int_eq(polls(), after);
@@ -211,21 +233,25 @@ START_TEST(leaders_poll)
         snprintf(member->options, sizeof member->options, "leader=c poll=100ms away=%s",
                  _i ? "last" : "none");
         snprintf(member->settings, sizeof member->settings,
-                 "lease.ttl=1s reconnect.backoff=10ms reconnect.backoff.max=50ms");
+                 LEADER_LONG_LEASE "reconnect.backoff=10ms reconnect.backoff.max=50ms");
         leader_member_start(member, server);
         ck_assert_int_eq(leader_member_ask(member, "wait %d", suite_patience(SOON)), 0);
         paths[i] = member->book;
     }
     ck_assert_int_gt(leader_member_ask(&members[0], "sub leading"), 0);
+    process_suspend(members[0].child.pid); /* so that it does not renew the lease */
+    leader_expire_lease(server);
     server_kill(server);
-    struct wait wait = wait_for(SOON);
-    while (leader_member_ask(&members[0], "stat leases_lost") < 1 && wait_more(&wait))
-        ;
+    kill(members[0].child.pid, SIGCONT);
+    leader_member_expect(&members[0], "sub polled", 1); /* under its lease */
+    leader_member_advance(&members[0], LEADER_TTL_MS + 1);
+    leader_member_expect(&members[0], "stat leases_lost", 1);
     long long polled = leader_member_ask(&members[0], "sub polled");
-    ck_assert_int_gt(polled, 0); /* under its lease */
     nap_us(5 * INTERVAL_MS * 1000);
+    leader_member_expect(&members[0], "sub polled", polled + _i);
     ck_assert_int_eq(leader_member_ask(&members[0], "sub polled") > polled, _i);
     server_run(server);
+    struct wait wait = wait_for(SOON);
     do {
         leader_book_read(&book, paths, MEMBERS);
         size_t back = 0;
