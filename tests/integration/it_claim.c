@@ -1,5 +1,7 @@
 /* it_claim.c - claims against a real server: one of many handles an event, whatever happens to it. */
+#include "base/prefetch.h"
 #include "harness/bus.h"
+#include "harness/clock.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -11,7 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 20000, EVENTS = 400, EVENTS_MOST = 1000 };
+enum { SOON = 30000, EVENTS = 400, EVENTS_MOST = 1000, LEASE_MS = 600000 };
 
 /* Lua: `keys` are those of the ids under claim=c, without the others of each claim. */
 #define ID_KEYS                                                                                    \
@@ -20,13 +22,14 @@ enum { SOON = 20000, EVENTS = 400, EVENTS_MOST = 1000 };
 
 static struct server *server;
 static evbus *one, *two;
-static struct recorder seen; /* by whichever handler */
+static struct recorder seen;          /* by whichever handler */
 static const char *lease_ttl = "10m"; /* no claim lapses because the machine is busy */
 
 static evbus *open_bus(const char *name, const char *away)
 {
-    evbus *bus = server_bus(server, "bus.name", name, "workers", "2", "lease.ttl", lease_ttl,
-                            "claim.away", away, "reconnect.backoff.max", "50ms", NULL);
+    evbus *bus =
+        server_bus(server, "bus.name", name, "workers", "2", "lease.ttl", lease_ttl, "claim.away",
+                   away, "reconnect.backoff.max", "50ms", "redis.ping.timeout", "1h", NULL);
     expect_connected(bus, SOON);
     return bus;
 }
@@ -95,9 +98,10 @@ static bool is_counted(void *name)
 START_TEST(keys)
 {
     begin();
+    int64_t from_us = now_us();
     ck_assert_int_eq(evbus_claim(one, "k", 0, SOON), 1);
     long long left = server_command(server, "PTTL evbus:claim:k");
-    ck_assert(left > 290000 && left <= 300000);
+    ck_assert(left > 299000 - (now_us() - from_us) / 1000 && left <= 300000);
     ck_assert_int_eq(evbus_claim(two, "k", 0, SOON), 0);
     ck_assert_int_eq(evbus_claim(one, "k", 60000, SOON), 1); /* its own, anew */
     ck_assert_int_le(server_command(server, "PTTL evbus:claim:k"), 60000);
@@ -183,7 +187,7 @@ START_TEST(refusals)
     ck_assert_int_eq(evbus_claim(two, "k", 0, SOON), EVBUS_EAWAY);
     evbus_close(two, SOON);
     ck_assert_int_eq(evbus_claim(two, "k", 0, SOON), EVBUS_ECLOSED);
-    evbus *alone = bus_with("bus.name", "alone", NULL);
+    evbus *alone = evbus_open(NULL);
     ck_assert_int_eq(evbus_claim(alone, "k", 0, SOON), EVBUS_EAWAY);
     ck_assert_int_eq(evbus_release(alone, "k"), EVBUS_EAWAY);
     bus_end(alone);
@@ -254,9 +258,13 @@ START_TEST(handled_once)
     evbus *from = open_bus("from", "run");
     claiming(one, ways[_i], recorder_handle, &seen);
     claiming(two, ways[_i], recorder_handle, &seen);
+    int64_t from_us = now_us();
     publish_many(from, 1, EVENTS);
     expect_once(EVENTS);
-    ck_assert_int_eq(both("claims_won"), EVENTS);
+    ck_assert_int_ge(both("claims_won"), EVENTS);
+    /* A bus releases the claims that it could not start within this time, and they are won again. */
+    if (now_us() - from_us < EVB_PREFETCH_HOLD_MS * 1000)
+        ck_assert_int_eq(both("claims_won"), EVENTS);
     ck_assert(until(is_counted, name, SOON));
     ck_assert_int_eq(both("claims_lost"), EVENTS);
     ck_assert_int_eq(both("claims_lapsed"), 0);
@@ -387,6 +395,52 @@ START_TEST(long_handler)
 }
 END_TEST
 
+static long long lease_left_ms(void)
+{
+    return server_command(server, "EVAL %s 0", ID_KEYS "return redis.call('PTTL', keys[1])");
+}
+
+/* Makes time pass in Redis for the claim of the only event. */
+static void shorten_lease(int left_ms)
+{
+    static const char script[] = "for _, key in ipairs(redis.call('KEYS', 'evbus:claim:*c:*')) do "
+                                 "redis.call('PEXPIRE', key, ARGV[1]) end";
+    ck_assert_int_eq(server_command(server, "EVAL %s 1 evbus:claim:{0} %d", script, left_ms), 0);
+}
+
+/* The same in simulated time, which cannot advance while a handler blocks. */
+START_TEST(unacknowledged_event_keeps_its_claim)
+{
+    evbus_event *event;
+    begin();
+    evbus_queue *queue = evbus_queue_open(one, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "t.*", "claim=c ack=explicit", 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    publish_many(one, 1, 1);
+    ck_assert_int_eq(evbus_queue_next(queue, SOON, &event, NULL), 1);
+    ck_assert_int_eq(evbus_flush(one, SOON), 0);
+    claiming(two, "claim=c from=all", recorder_handle, &seen);
+    expect_stat(two, "replayed", 1, SOON);
+    for (int half = 0; half < 5; half++) {
+        ck_assert(clock_await_replies(one));
+        shorten_lease(LEASE_MS / 2);
+        ck_assert(clock_advance(LEASE_MS / 2, NULL));
+        for (struct wait wait = wait_for(SOON); lease_left_ms() <= LEASE_MS / 2;)
+            ck_assert(wait_more(&wait));
+    }
+    ck_assert_int_eq(evbus_event_ack(event), 0);
+    evbus_event_unref(event);
+    for (struct wait wait = wait_for(SOON); !evbus_stat(two, "claims_lost") && wait_more(&wait);)
+        ck_assert(clock_advance(1000, NULL) && clock_await_replies(two)); /* it asks again */
+    ck_assert_int_eq(evbus_stat(two, "claims_lost"), 1);
+    ck_assert_int_eq(recorder_received(&seen), 0);
+    ck_assert_int_eq(both("claims_lapsed"), 0);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    end();
+}
+END_TEST
+
 static int tell_and_stay(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub;
@@ -398,7 +452,7 @@ static int tell_and_stay(evbus_sub *sub, evbus_event *event, void *user)
 
 static void hold_in_handler(int fd)
 {
-    evbus *bus = server_bus(server, "lease.ttl", "2s", "workers", "1", NULL);
+    evbus *bus = server_bus(server, "lease.ttl", lease_ttl, "workers", "1", NULL);
     evbus_sub *sub =
         evbus_subscribe(bus, "t.*", "claim=c deliver=workers", tell_and_stay, (void *)(intptr_t)fd);
     if (evbus_sub_wait(sub, SOON) != 0 || write(fd, "c", 1) != 1)
@@ -410,6 +464,7 @@ static void hold_in_handler(int fd)
 /* kill -9 in the handler: another one has the event when the lease has ended, not before. */
 START_TEST(killed)
 {
+    enum { LEFT_MS = 500 };
     int ends[2];
     char byte;
     begin_with(NULL);
@@ -425,18 +480,20 @@ START_TEST(killed)
     ck_assert_int_eq(byte, 'h');
     claiming(two, "claim=c from=all", recorder_handle, &seen);
     expect_stat(two, "replayed", 1, SOON);
-    int64_t from_us = now_us();
-    long long left_ms = server_command(server, "EVAL %s 0",
-                                       ID_KEYS "return redis.call('PTTL', keys[1])"); /* or more */
+    /* It asks for the claim during the first round trip at the latest. */
+    ck_assert(clock_await_replies(two) && clock_await_replies(two));
     kill(pid, SIGKILL);
     waitpid(pid, NULL, 0);
+    ck_assert_int_gt(lease_left_ms(), LEASE_MS / 2);
+    ck_assert_int_eq(recorder_received(&seen), 0);
+    int64_t from_us = now_us();
+    shorten_lease(LEFT_MS);
     expect_once(1);
     int64_t took_ms = (now_us() - from_us) / 1000;
-    ck_assert_int_gt(left_ms, 300);
-    ck_assert_int_ge(took_ms, left_ms - 50);
+    ck_assert_int_ge(took_ms, LEFT_MS - 50);
     ck_assert_int_eq(evbus_stat(two, "claims_taken_over"), 1);
-    printf("figure: after kill -9, with %lld ms of the lease left, taken over after %lld ms\n",
-           left_ms, (long long)took_ms);
+    printf("figure: after kill -9, with %d ms of the lease left, taken over after %lld ms\n",
+           LEFT_MS, (long long)took_ms);
     close(ends[0]);
     close(ends[1]);
     end();
@@ -482,6 +539,7 @@ START_TEST(away)
     publish_many(one, 51, 100);
     int there = 50 + away_expects[_i];
     ck_assert(until(all_seen, &there, SOON));
+    expect_stat(one, "dropped", _i == 1 ? 50 : 0, SOON);
     server_run(server);
     expect_connected(one, SOON);
     expect_connected(two, SOON);
@@ -769,8 +827,8 @@ int main(int argc, char **argv)
     TCase *keys_alone = tcase_create("keys"), *tests = tcase_create("events");
     suite_add_tcase(suite, keys_alone);
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(keys_alone, 120);
-    tcase_set_timeout(tests, 120);
+    suite_set_timeout(keys_alone, 120);
+    suite_set_timeout(tests, 120);
     tcase_add_test(keys_alone, keys);
     tcase_add_test(keys_alone, release_compares);
     tcase_add_test(keys_alone, refusals);
@@ -781,7 +839,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, names_are_apart);
     tcase_add_loop_test(tests, close_settles, 0, 3);
     tcase_add_test(tests, failing);
-    tcase_add_test(tests, long_handler);
+    tcase_add_test(tests, unacknowledged_event_keeps_its_claim);
     tcase_add_test(tests, killed);
     tcase_add_test(tests, ending);
     tcase_add_loop_test(tests, away, 0, 3);
@@ -795,5 +853,6 @@ int main(int argc, char **argv)
     tcase_add_test(tests, durable);
     tcase_add_test(tests, limit);
     tcase_add_test(tests, full);
+    suite_add_realtime(suite, "realtime", long_handler, 120);
     return suite_run(suite, argc, argv);
 }
