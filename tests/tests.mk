@@ -41,7 +41,7 @@ $(B)/gen/scripts_declared.c: tests/harness/declared.lua $(B)/gen/scripts.c
 # Preloaded into other programs, so it is built without sanitizers.
 $(B)/clock_ahead.so: tests/fixtures/clock_ahead.c $(call setting_files,CC)
 	$(call say,LD)$(CC) $(STD) $(WARN) -O1 -fPIC -shared -o $@ $<
-$(B)/it_clock $(B)/it_clock_delay $(B)/it_clock_step: $(B)/clock_ahead.so
+$(B)/it_ages $(B)/it_clock $(B)/it_clock_delay $(B)/it_clock_step: $(B)/clock_ahead.so
 
 TESTS := $(INTEGRATION) $(UNIT)
 
