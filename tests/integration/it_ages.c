@@ -1,13 +1,11 @@
-/* it_ages.c - "ten seconds ago" is the server's time: a machine whose clock is ahead or behind gets
+/* it_ages.c - "two minutes ago" is the server's time: a machine whose clock is ahead or behind gets
  * what others get. */
 #include "base/clock.h"
 #include "harness/bus.h"
+#include "harness/clock.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <time.h>
 
 enum { SOON = 15000 };
@@ -24,16 +22,21 @@ static int64_t wrong_clock(void)
     return now.tv_sec * INT64_C(1000000) + now.tv_nsec / 1000 + ahead_us;
 }
 
-static void begin(int64_t ahead_s)
+static void open_buses(int64_t ahead_s)
 {
-    server = server_start(NULL);
     from = server_bus(server, "bus.name", "from", NULL);
     expect_connected(from, SOON);
     ahead_us = ahead_s * 1000000;
     evb_clock_set(wrong_clock, NULL);
-    to = server_bus(server, "bus.name", "to", NULL);
+    to = server_bus(server, "bus.name", "to", "lease.ttl", "10m", NULL);
     expect_connected(to, SOON);
     recorder_init(&seen);
+}
+
+static void begin(int64_t ahead_s)
+{
+    server = server_start(NULL);
+    open_buses(ahead_s);
 }
 
 static void end(void)
@@ -52,8 +55,8 @@ static void publish(int first, int last)
     ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
 }
 
-static const int ahead_s[] = {30, 3600, -3600};
-static const char *const ways[] = {"from=20s", "from=20s durable=d", "from=20s leader=l"};
+static const int ahead_s[] = {180, 3600, -3600};
+static const char *const ways[] = {"from=2m", "from=2m durable=d", "from=2m leader=l"};
 
 /* What there is, and what comes. */
 START_TEST(nothing_is_left_out)
@@ -71,27 +74,19 @@ START_TEST(nothing_is_left_out)
 }
 END_TEST
 
-static long long server_ms(void)
-{
-    char *text = server_text(server, "TIME"), *micros = strchr(text, '\n');
-    long long ms = atoll(text) * 1000 + (micros ? atoll(micros + 1) / 1000 : 0);
-    free(text);
-    return ms;
-}
-
 /* And no more than that. */
 START_TEST(nor_is_too_much_read)
 {
-    begin(ahead_s[_i]);
+    server = clock_server_start(-180); /* the first events are three minutes old */
+    from = server_bus(server, NULL);
     publish(1, 10);
-    long long then_ms = server_ms();
-    struct wait wait = wait_for(SOON);
-    while (server_ms() < then_ms + 300 && wait_more(&wait))
-        ;
-    evbus_sub *sub = bus_subscribe(to, "t", "from=100ms", recorder_handle, &seen);
+    bus_end(from);
+    clock_server_set(server, 0);
+    open_buses(ahead_s[_i]);
+    evbus_sub *sub = bus_subscribe(to, "t", "from=2m", recorder_handle, &seen);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     publish(11, 20);
-    wait = wait_for(SOON);
+    struct wait wait = wait_for(SOON);
     while (!recorder_has(&seen, 0, 20) && wait_more(&wait))
         ;
     ck_assert_int_eq(recorder_received(&seen), 10);

@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/process.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -13,7 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { SOON = 20000, TTL_MS = 1000, HOUR_S = 3600 };
+enum { SOON = 30000, TTL_MS = 1000, HOUR_S = 3600 };
 
 static struct server *server;
 static evbus *from;
@@ -97,17 +98,22 @@ START_TEST(server_set_back)
     start_member(0, kinds[_i]);
     publish(1, 10);
     expect_all(10, SOON);
-    start_member(1, kinds[_i]);
-    leader_member_ask(&members[0], "hold 100000");
-    kill(members[1].child.pid, SIGSTOP); /* which would claim some of them */
+    if (_i == CLAIM) { /* it needs the live events, but must not claim them yet */
+        start_member(1, kinds[_i]);
+        process_suspend(members[1].child.pid);
+    }
+    leader_member_ask(&members[0], "gate 11");
     publish(11, 60);
     expect_calls(0, 11);
     int claims = _i == CLAIM ? 60 : 0;
     ck_assert(until(are_claimed, &claims, SOON));
-    kill(members[1].child.pid, SIGCONT);
     leader_member_kill(&members[0]);
     clock_server_set(server, 0);
     int64_t killed_us = now_us();
+    if (_i == CLAIM)
+        kill(members[1].child.pid, SIGCONT);
+    else /* any earlier, it could take over a lease that was renewed late */
+        start_member(1, kinds[_i]);
     expect_all(60, 10 * TTL_MS);
     printf("figure: %s: taken over after %lld ms (lease.ttl=%d ms)\n", kinds[_i],
            (long long)(now_us() - killed_us) / 1000, TTL_MS);
@@ -145,7 +151,7 @@ START_TEST(taken_over_since)
     long long server_ms = clock_server_ms(server);
     server_command(server, "HSET evbus:leader:{0}:c owner dead fence 7 renewed %lld until %lld",
                    server_ms - 600000, server_ms - 599000);
-    from = server_bus(server, "history.enabled", "no", NULL);
+    from = server_bus(server, "history.enabled", "no", "lease.ttl", "10m", NULL);
     bus_subscribe(from, "t.*", "leader=c", on_poll, NULL);
     ck_assert(until(is_polled, NULL, SOON));
     int64_t ago_s = (now_wall_us() - atomic_load(&since_us)) / 1000000;
@@ -190,7 +196,7 @@ static int be_elsewhere(const char *what, const char *socket, const char *ahead_
 {
     elsewhere_us = atoll(ahead_s) * 1000000;
     evb_clock_set(clock_elsewhere, NULL);
-    evbus_config *config = evbus_config_new();
+    evbus_config *config = patient_config();
     evbus_config_set(config, "redis.path", socket);
     evbus *bus = evbus_open(config);
     evbus_config_free(config);

@@ -256,9 +256,9 @@ static void publish_jobs(evbus *bus, int count)
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
 }
 
-static evbus *open_member(evbus_event_fn handler, atomic_int *count)
+static evbus *open_member(const char *reclaim, evbus_event_fn handler, atomic_int *count)
 {
-    evbus *bus = server_bus(server, "group.retry.delay", "300ms", "group.reclaim", "1s",
+    evbus *bus = server_bus(server, "group.retry.delay", "300ms", "group.reclaim", reclaim,
                             "reconnect.backoff", "10ms", "reconnect.backoff.max", "10ms", NULL);
     evbus_sub *sub = bus_subscribe(bus, "t.n", "group=g", handler, count);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
@@ -280,7 +280,7 @@ START_TEST(a_step_back_does_not_hold_up_retries)
 {
     atomic_int retried = 0;
     begin(0);
-    evbus *member = open_member(fail_first_attempt, &retried);
+    evbus *member = open_member("10m", fail_first_attempt, &retried);
     publish_jobs(member, JOBS);
     ck_assert(until(have_all_failed, &retried, SOON));
     clock_server_set(server, -STEP_S);
@@ -293,7 +293,7 @@ START_TEST(a_step_back_does_not_hold_up_takeovers)
 {
     atomic_int handled = 0;
     begin(0);
-    evbus *bus = open_member(handle_count, &handled);
+    evbus *bus = open_member("1s", handle_count, &handled);
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     bus_end(bus);
     bus = server_bus(server, NULL);
@@ -302,7 +302,7 @@ START_TEST(a_step_back_does_not_hold_up_takeovers)
     server_command(server, "XREADGROUP GROUP evbus dead STREAMS %s >",
                    "evbus:group:{0}:g:evbus:events:t.n");
     clock_server_set(server, -STEP_S);
-    bus = open_member(handle_count, &handled);
+    bus = open_member("1s", handle_count, &handled);
     expect_count(&handled, 3, SOON);
     end(bus);
 }

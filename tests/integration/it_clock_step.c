@@ -22,7 +22,7 @@ static int sent;
 static void open_reader(void)
 {
     to = server_bus(server, "redis.ping.interval", "1h", "lease.ttl", "1h", "history.ttl", "1d",
-                    NULL);
+                    "redis.ping.timeout", "1h", NULL);
     expect_connected(to, SOON);
     bus_subscribe(to, "evbus.gap", NULL, handle_count, &gaps);
 }
@@ -33,7 +33,7 @@ static void begin(void)
     atomic_store(&is_released, 0);
     atomic_store(&gaps, 0);
     server = clock_server_start(0);
-    from = server_bus(server, "history.ttl", "1d", NULL);
+    from = server_bus(server, "history.ttl", "1d", "redis.ping.timeout", "1h", NULL);
     expect_connected(from, SOON);
     recorder_init(&seen);
     open_reader();
@@ -139,6 +139,7 @@ static void reconnect(void)
     int64_t connects = evbus_stat(to, "connects");
     server_command(server, "CLIENT KILL TYPE pubsub");
     expect_stat(to, "connects", connects + 1, SOON);
+    expect_connected(to, SOON);
     expect_connected(from, SOON);
 }
 
@@ -175,15 +176,14 @@ START_TEST(a_start_after_a_step_forward_omits_earlier_events)
     subscribe("durable=d");
     wait_until_live();
     atomic_store(&is_released, 1);
-    int64_t began_us = now_us();
     clock_server_set(server, STEP_S);
     publish(1);
     ck_assert(until(is_checkpoint_at_end, NULL, SOON));
     publish(1); /* after the last barrier, so only its time excludes it */
     expect_all();
-    /* A start may be early by a barrier's round trip, which took less than all of the above. */
-    for (int64_t until_us = 2 * now_us() - began_us + 5000; now_us() < until_us;)
-        nap_us(1000);
+    /* A start may be early by a barrier's round trip, so a minute passes on both sides. */
+    clock_server_set(server, STEP_S + 60);
+    ck_assert(clock_advance(60000, NULL));
     evbus_sub *sub = bus_subscribe(to, "t.n", "durable=e", handle_count, &count);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     publish(1);
@@ -278,8 +278,8 @@ static bool lags(void *sub)
 /* The new connection reads the server's time. */
 START_TEST(lag_ignores_a_step)
 {
+    int64_t began_us = now_us(); /* the first barrier's round trip counts too */
     begin();
-    int64_t began_us = now_us();
     publish(30);
     evbus_sub *sub = subscribe("deliver=workers size=10 durable=d from=all");
     ck_assert(until(lags, sub, SOON));

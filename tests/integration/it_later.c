@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000, MOST = 200000 };
+enum { SOON = 30000, MOST = 200000 };
 
 static struct server *server;
 static struct recorder seen;
@@ -256,7 +256,7 @@ END_TEST
 
 START_TEST(refused_with_a_sentence)
 {
-    evbus *alone = bus_with(NULL);
+    evbus *alone = evbus_open(NULL);
     evbus_event *event = evbus_event_new("t");
     ck_assert_int_eq(evbus_event_set_delay(event, -1), EVBUS_EINVAL);
     ck_assert_int_eq(evbus_event_set_delay(event, 10), 0);

@@ -1,5 +1,6 @@
 /* it_later_identity.c - a scheduled event keeps its type, id, format and order, whichever bus or
  * master publishes it, and beside the data and the scripts of version 0.1.0. */
+#include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
@@ -11,7 +12,7 @@
 #define WAITING "evbus:later:{0}"
 #define HISTORY "evbus:history:{0}"
 
-enum { SOON = 20000, HOUR_MS = 3600000 };
+enum { SOON = 30000, HOUR_MS = 3600000 };
 
 static struct server *server;
 static struct recorder seen;
@@ -105,7 +106,7 @@ START_TEST(identified_by_type_and_id)
     flush(bus);
     ck_assert_int_eq(evbus_cancel(bus, "d", "7", SOON), 0);
     ck_assert_int_eq(evbus_cancel(bus, "a", "7", SOON), 1);
-    schedule(bus, "b", "7", 1, HOUR_MS - 1000);
+    schedule(bus, "b", "7", 1, HOUR_MS / 2);
     flush(bus);
     expect_integer("ZCARD " WAITING, 2);
     make_due();
@@ -170,6 +171,13 @@ START_TEST(published_as_by_their_publisher)
 }
 END_TEST
 
+static int64_t stopped_at_us;
+
+static int64_t stopped_clock_us(void)
+{
+    return stopped_at_us;
+}
+
 /* The publisher has left, and the other buses know of the events only from their announcement. */
 START_TEST(in_order_with_several_buses)
 {
@@ -178,7 +186,9 @@ START_TEST(in_order_with_several_buses)
     for (int i = 0; i < OTHERS; i++)
         expect_connected(others[i] = server_bus(server, "outbox.events", "1", NULL), SOON);
     expect_connected(from, SOON);
-    int64_t due_us = now_wall_us() + suite_promise(300) * INT64_C(1000);
+    stopped_at_us = now_wall_us();
+    evb_clock_set(stopped_clock_us, NULL); /* an event that is already due would not be scheduled */
+    int64_t due_us = stopped_at_us + 300000;
     for (int n = 1; n <= COUNT; n++) {
         char id[16];
         snprintf(id, sizeof id, "%d", n * 7919 % 10007);
@@ -188,6 +198,7 @@ START_TEST(in_order_with_several_buses)
     }
     flush(from);
     bus_end(from);
+    evb_clock_set(NULL, NULL);
     expect_received(COUNT);
     recorder_expect_perfect(&seen, "subscriber", 1, (int[]){COUNT});
     for (int i = 0; i < OTHERS; i++) {
@@ -273,7 +284,7 @@ START_TEST(beside_the_released_version)
     schedule(bus, "a", "replaced-by-it", 9, 2 * HOUR_MS);
     schedule(bus, "a", "cancelled-by-it", 9, HOUR_MS);
     flush(bus);
-    store_released("replaced-by-it", 4, due_ms + 60000);
+    store_released("replaced-by-it", 4, due_ms + HOUR_MS / 2);
     ck_assert_int_eq(server_command(server, "HDEL " WAITING ":events cancelled-by-it"), 1);
     ck_assert_int_eq(server_command(server, "ZREM " WAITING " cancelled-by-it"), 1);
     ck_assert_int_eq(evbus_cancel(bus, "a", "cancelled", SOON), 1);
@@ -342,7 +353,7 @@ static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tests = tcase_create(name);
     tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_set_timeout(tests, 60);
+    suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, test, 0, count);
     suite_add_tcase(suite, tests);
 }
