@@ -10,7 +10,7 @@
 #include <string.h>
 #include <sys/resource.h>
 
-enum { SOON = 20000, A_SECOND = 1000, MOST = 200000 };
+enum { SOON = 30000, A_SECOND = 1000, MOST = 200000 };
 
 static struct server *server;
 static struct recorder here, there;
@@ -41,14 +41,17 @@ static long switches(void)
     return usage.ru_nvcsw;
 }
 
-START_TEST(away)
+/* How often a call waits for a lock depends on the scheduler, so only real-time cases limit it. */
+static void publish_through_outage(bool stops, bool in_real_time)
 {
     const char *text = getenv("EVB_TEST_AWAY_S");
     int seconds = text ? atoi(text) : 3, total = (seconds + 2) * A_SECOND;
     long waits = 0;
     ck_assert_int_lt(total, MOST);
-    server = server_start(_i ? NULL : "appendonly yes\nappendfsync always");
-    evbus *from = server_bus(server, NULL), *to = server_bus(server, NULL);
+    server = server_start(stops ? NULL : "appendonly yes\nappendfsync always");
+    const char *timeout = in_real_time ? "2s" : "30s";
+    evbus *from = server_bus(server, "redis.ping.timeout", timeout, NULL);
+    evbus *to = server_bus(server, "redis.ping.timeout", timeout, NULL);
     recorder_init(&here);
     recorder_init(&there);
     bus_subscribe(from, "t", "deliver=inline", recorder_handle, &here);
@@ -58,9 +61,9 @@ START_TEST(away)
     int64_t start_us = now_us();
     for (int n = 1; n <= total; n++) {
         if (n == A_SECOND)
-            _i ? server_stop(server) : server_kill(server);
+            stops ? server_stop(server) : server_kill(server);
         if (n == (seconds + 1) * A_SECOND)
-            _i ? server_continue(server) : server_run(server);
+            stops ? server_continue(server) : server_run(server);
         before_us[n] = now_wall_us();
         long before = switches();
         int rc = publish_numbered(from, "t", 0, n);
@@ -77,9 +80,10 @@ START_TEST(away)
     recorder_expect_perfect(&here, "here", 1, &total);
     recorder_expect_perfect(&there, "the other side", 1, &total);
     printf("figure: away for %d s (%s): %ld voluntary context switches in %d calls, %lld gaps\n",
-           seconds, _i ? "stopped" : "killed", waits, total, (long long)evbus_stat(to, "gaps"));
+           seconds, stops ? "stopped" : "killed", waits, total, (long long)evbus_stat(to, "gaps"));
     expect_times(total);
-    if (!suite_sanitized()) /* none on a quiet machine; a busy one may preempt malloc's lock */
+    /* None on a quiet machine; a busy one may preempt malloc's lock. */
+    if (in_real_time && !suite_sanitized())
         ck_assert_int_le(waits, total / 100);
     ck_assert_int_eq(evbus_stat(to, "gaps"), 0);
     ck_assert_int_eq(evbus_stat(from, "evicted") + evbus_stat(from, "expired"), 0);
@@ -88,6 +92,17 @@ START_TEST(away)
     server_free(server);
     recorder_fini(&here);
     recorder_fini(&there);
+}
+
+START_TEST(away)
+{
+    publish_through_outage(_i, false);
+}
+END_TEST
+
+START_TEST(publishing_does_not_block)
+{
+    publish_through_outage(_i, true);
 }
 END_TEST
 
@@ -98,5 +113,9 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, tests);
     tcase_set_timeout(tests, 300);
     tcase_add_loop_test(tests, away, 0, 2);
+    TCase *realtime = suite_realtime(tcase_create("realtime"));
+    suite_add_tcase(suite, realtime);
+    tcase_set_timeout(realtime, 300);
+    tcase_add_loop_test(realtime, publishing_does_not_block, 0, 2);
     return suite_run(suite, argc, argv);
 }

@@ -26,6 +26,7 @@ enum scenario {
 static struct server *server;
 static evbus *bus, *publisher;
 static enum scenario scenario;
+static const char *lease_ttl = "10m"; /* a page that takes a third of it shrinks the next ones */
 static atomic_int handled, gaps, deepest, misses, resumed, pages, shrunk;
 
 static void publish(int from, int to)
@@ -49,7 +50,7 @@ static void begin(evbus_event_fn handler)
     bool coalesces = scenario == COALESCED || scenario == COALESCED_OTHER_TYPES;
     server = server_start(NULL);
     publisher = server_bus(server, coalesces ? "publish.coalesce" : NULL, "yes", NULL);
-    bus = server_bus(server, NULL);
+    bus = server_bus(server, "lease.ttl", lease_ttl, NULL);
     expect_connected(publisher, SOON);
     publish(0, EVENTS);
     bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
@@ -144,6 +145,7 @@ static int delay_pages(evbus_sub *sub, evbus_event *event, void *user)
 
 START_TEST(risen_latency_does_not_shrink_the_pages)
 {
+    lease_ttl = "10s";
     begin(delay_pages);
     expect_count(&handled, EVENTS, SOON);
     ck_assert_int_le(shrunk, 1); /* a busy machine can interrupt a transfer */
@@ -158,7 +160,7 @@ int main(int argc, char **argv)
     suite_set_timeout(tests, 120);
     tcase_add_loop_test(tests, pipelined_pages_deliver_each_event_once_in_order, 0, SCENARIOS);
     tcase_add_test(tests, pages_stay_within_the_budget);
-    tcase_add_test(tests, risen_latency_does_not_shrink_the_pages);
     suite_add_tcase(suite, tests);
+    suite_add_realtime(suite, "realtime", risen_latency_does_not_shrink_the_pages, 120);
     return suite_run(suite, argc, argv);
 }

@@ -1,4 +1,5 @@
 /* it_checkpoint.c - a successor continues at the checkpoint of a leader or durable subscription. */
+#include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -29,7 +30,7 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
 
 static void open_bus(void)
 {
-    bus = server_bus(server, "lease.ttl", "30s", "redis.ping.interval", "200ms", NULL);
+    bus = server_bus(server, "lease.ttl", "10m", "redis.ping.interval", "200ms", NULL);
     bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
     expect_connected(bus, SOON);
 }
@@ -114,16 +115,29 @@ static bool was_denied(void *unused)
     return denied;
 }
 
+static _Atomic int64_t stopped_at_us, skipped_us;
+
+static int64_t stoppable_clock_us(void)
+{
+    int64_t at_us = stopped_at_us;
+    return at_us ? at_us : now_us() - skipped_us;
+}
+
+/* The library's clock stands still during the denial, so that it is always brief. */
 START_TEST(a_brief_denial_of_reads_skips_nothing)
 {
     allowed = 1;
     subscribe("durable=d deliver=workers size=2");
     publish(1, 20);
     expect_count(&handled, 1, SOON);
+    stopped_at_us = now_us();
+    evb_clock_set(NULL, stoppable_clock_us);
     server_command(server, "ACL SETUSER default -xrange");
     allowed = 1000;
     ck_assert(until(was_denied, NULL, SOON));
     server_command(server, "ACL SETUSER default +xrange");
+    skipped_us = now_us() - stopped_at_us;
+    stopped_at_us = 0;
     expect_count(&handled, 20, SOON);
     ck_assert_int_eq(gaps, 0);
 }

@@ -40,7 +40,7 @@ START_TEST(a_leader_with_a_new_pattern_continues_from_its_checkpoint)
     expect_connected(publisher, SOON);
     atomic_store(&handled, 0);
     for (int i = 0; i < 5; i++) {
-        evbus *bus = server_bus(server, NULL);
+        evbus *bus = server_bus(server, "lease.ttl", "10m", NULL);
         publish(publisher, "task.new", i > 0 ? 3 : 0);
         subscribe(bus, patterns[i], "leader=scheduler");
         publish(publisher, "task.new", 1);
@@ -61,14 +61,14 @@ START_TEST(a_leader_that_returns_to_a_wider_pattern_handles_what_was_left)
     expect_connected(publisher, SOON);
     atomic_store(&handled, 0);
     for (int i = 0; i < 2; i++) {
-        evbus *bus = server_bus(server, NULL);
+        evbus *bus = server_bus(server, "lease.ttl", "10m", NULL);
         subscribe(bus, patterns[i], "leader=scheduler");
         publish(publisher, "task.new.urgent", i);
         publish(publisher, "task.new", 1);
         expect_count(&handled, i + 1, SOON);
         stop(bus);
     }
-    evbus *bus = server_bus(server, NULL);
+    evbus *bus = server_bus(server, "lease.ttl", "10m", NULL);
     subscribe(bus, "task.>", "leader=scheduler");
     expect_count(&handled, 4, SOON); /* the urgent event, and the one after it again */
     stop(bus);
@@ -173,7 +173,7 @@ int main(int argc, char **argv)
     suite_add(suite, "wider", a_leader_that_returns_to_a_wider_pattern_handles_what_was_left, 120);
     suite_add(suite, "overlap", overlapping_groups_of_one_name_are_reported, 120);
     TCase *key = tcase_create("key");
-    tcase_set_timeout(key, 120);
+    suite_set_timeout(key, 120);
     tcase_add_loop_test(key, a_changed_key_is_reported_if_there_is_a_backlog, 0, 3);
     suite_add_tcase(suite, key);
     suite_add(suite, "reclaim", different_reclaim_times_of_running_members_are_reported, 120);

@@ -25,7 +25,7 @@ static void open_bus(const char *warning, const char *setting, const char *value
 {
     expected = warning;
     server = server_start(NULL);
-    bus = server_bus(server, setting, value, NULL);
+    bus = server_bus(server, "lease.ttl", "10m", setting, value, NULL);
     evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
     expect_connected(bus, SOON);
 }
@@ -207,6 +207,8 @@ START_TEST(event_above_bytes_is_logged)
         sub = evbus_subscribe(bus, "t", small[_i].options, handle_count, &handled);
     publish_large(20000);
     expect_count(&logged, 1, SOON);
+    for (struct wait wait = wait_for(SOON); !evbus_sub_stat(sub, "dropped") && wait_more(&wait);)
+        continue;
     ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 1);
 }
 END_TEST

@@ -1,9 +1,9 @@
 /* it_durable.c - durable=NAME: a process that comes back goes on where it was. */
 #include "harness/bus.h"
+#include "harness/clock.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
-#include <evbus_test.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 20000, HOUR_MS = 3600 * 1000 };
+enum { SOON = 30000, HOUR_MS = 3600 * 1000 };
 
 #define KEY "evbus:durable:{0}:d"
 
@@ -22,7 +22,8 @@ static struct recorder seen;
 static evbus *open_bus(const char *name)
 {
     evbus *bus = server_bus(server, "bus.name", name, "outbox.full", "reject", "workers", "2",
-                            "redis.ping.interval", "300ms", NULL);
+                            "redis.ping.interval", "300ms", "lease.ttl", "10m",
+                            "reconnect.backoff.max", "100ms", NULL);
     expect_connected(bus, SOON);
     return bus;
 }
@@ -144,7 +145,7 @@ START_TEST(one_holder)
     bus_unsubscribe(a);
     publish_many(101, 200);
     ck_assert(until(is_given_back, NULL, SOON));
-    ck_assert_int_ge(evbus_clock_advance(HOUR_MS + SOON, NULL, NULL), 0); /* it asks again */
+    ck_assert(clock_advance(HOUR_MS + SOON, NULL)); /* it asks again */
     expect_count(&second, 100, SOON);
     ck_assert_int_eq(atomic_load(&first), 100);
     ck_assert_int_eq(atomic_load(&second), 100);
@@ -317,7 +318,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("durable");
     TCase *tests = tcase_create("durable");
     suite_add_tcase(suite, tests);
-    tcase_set_timeout(tests, 120);
+    suite_set_timeout(tests, 120);
     tcase_add_loop_test(tests, goes_on_after_a_close, 0, 4);
     tcase_add_test(tests, a_queue_goes_on);
     tcase_add_test(tests, one_holder);

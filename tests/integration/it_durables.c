@@ -10,9 +10,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WAIT     suite_patience(15000)
+#define WAIT suite_patience(15000)
 /* Without heartbeats, a checkpoint does not pass the events of other types. */
-#define SETTINGS "redis.ping.interval", "10m", "bus.name", "shop", "key.prefix", "a[b]*:", NULL
+#define SETTINGS                                                                                   \
+    "redis.ping.interval", "10m", "lease.ttl", "10m", "bus.name", "shop", "key.prefix",            \
+        "a[b]*:", NULL
 
 enum topology { STANDALONE, SHARDED, UNSHARDED, SENTINEL, TOPOLOGIES };
 
@@ -233,8 +235,10 @@ END_TEST
 static void expect_tool(const char *words, int status, const char *part)
 {
     char command[600];
-    snprintf(command, sizeof command, "%s -s %s -X 'key.prefix=a[b]*:' %s", program_built("evbus"),
-             server->socket, words);
+    snprintf(command, sizeof command,
+             "%s -s %s -X 'key.prefix=a[b]*:' -X redis.connect.timeout=1m "
+             "-X redis.ping.timeout=1m -X close.timeout=1m %s -W 1m",
+             program_built("evbus"), server->socket, words);
     struct program *tool = program_start(NULL, (char *[]){"sh", "-c", command, NULL});
     program_end(tool);
     ck_assert_msg(tool->status == status && (strstr(tool->out, part) || strstr(tool->err, part)),
@@ -348,16 +352,16 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("durables");
     TCase *each = tcase_create("topologies");
-    tcase_set_timeout(each, 120);
+    suite_set_timeout(each, 120);
     tcase_add_loop_test(each, lists_holders_and_lags_and_deletes_only_released_names, 0,
                         TOPOLOGIES);
     suite_add_tcase(suite, each);
     TCase *statistic = tcase_create("statistic");
-    tcase_set_timeout(statistic, 120);
+    suite_set_timeout(statistic, 120);
     tcase_add_loop_test(statistic, statistic_shows_the_lag_until_it_has_caught_up, 0, 3);
     suite_add_tcase(suite, statistic);
     TCase *unknown = tcase_create("unknown");
-    tcase_set_timeout(unknown, 120);
+    suite_set_timeout(unknown, 120);
     tcase_add_loop_test(unknown, lag_of_unknown_types_is_reported, 0, 2);
     suite_add_tcase(suite, unknown);
     suite_add(suite, "tool", tool_lists_and_deletes, 60);

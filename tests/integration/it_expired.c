@@ -17,7 +17,7 @@ static atomic_int handled, released, late_calls;
 static void setup(void)
 {
     server = server_start(NULL);
-    bus = server_bus(server, "workers", "1", NULL);
+    bus = server_bus(server, "workers", "1", "lease.ttl", "10m", NULL);
     requester = server_bus(server, NULL);
     expect_connected(bus, SOON);
     expect_connected(requester, SOON);
@@ -158,7 +158,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("expired");
     TCase *tests = tcase_create("expired");
-    tcase_set_timeout(tests, 120);
+    suite_set_timeout(tests, 120);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, expired_in_redis, 0, 2);
     tcase_add_loop_test(tests, expired_behind_a_handler, 0, 3);

@@ -123,6 +123,8 @@ START_TEST(bounded_in_age)
     expect_zero("HLEN " STREAM_LATEST);
     printf("figure: %d channels forgotten after %lld ms\n", CHANNELS,
            (long long)(now_us() - start) / 1000);
+    bus_end(bus); /* it would trim the next event too */
+    bus = server_bus(server, NULL);
     publish(bus, "order.1", 0, 1, 1); /* and it goes on */
     ck_assert_int_eq(stream_expect_sound(server, NULL).last, CHANNELS + 1);
     ck_assert_int_eq(server_command(server, "HLEN " STREAM_LATEST), 1);
@@ -305,7 +307,7 @@ START_TEST(only_missing_scripts_are_sent)
     server = server_start(NULL);
     for (int round = 0; round < 2; round++) {
         server_command(server, "CONFIG RESETSTAT");
-        bus = server_bus(server, "redis.ping.timeout", "1m", NULL);
+        bus = server_bus(server, "redis.ping.timeout", "1m", "redis.ping.interval", "1h", NULL);
         expect_connected(bus, SOON);
         publish(bus, "t.a", round, 1, 600);
         bus_end(bus);

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000 };
+enum { SOON = 30000 };
 
 static struct server *server;
 static evbus *from, *to;

@@ -47,7 +47,7 @@ static void open_peer(struct peer *peer, const char *user, const char *key, cons
     *peer = (struct peer){.user = user, .lock = PTHREAD_MUTEX_INITIALIZER};
     peer->bus = server_bus(server, "redis.username", user, "redis.password", "secret",
                            "redis.ping.interval", "50ms", "redis.ping.timeout", "60s",
-                           "reconnect.max.retries", "0", key, value, NULL);
+                           "reconnect.max.retries", "0", "lease.ttl", "10m", key, value, NULL);
     bus_subscribe(peer->bus, "evbus.gap", NULL, on_gap, peer);
     expect_connected(peer->bus, SOON);
 }
@@ -199,12 +199,12 @@ START_TEST(reconnecting_subscriber_gets_the_gap)
 }
 END_TEST
 
-/* Writes a record of a loss half a minute ago. */
+/* Writes a record of a loss five minutes ago. */
 static void plant_record(void)
 {
     char line[100];
     long long now_ms = now_wall_us() / 1000;
-    snprintf(line, sizeof line, "%lld %lld %lld - t.a\n", now_ms, now_ms - 31000, now_ms - 30000);
+    snprintf(line, sizeof line, "%lld %lld %lld - t.a\n", now_ms, now_ms - 301000, now_ms - 300000);
     ck_assert_int_eq(server_command(server, "HSET " STATE " dropped %s", line), 1);
 }
 
