@@ -9,16 +9,24 @@ static int on_task(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
+static int fail(void)
+{
+    fprintf(stderr, "%s\n", evbus_last_error());
+    return 1;
+}
+
 int main(void)
 {
     evbus *bus = evbus_default(); /* reads EVBUS_REDIS_URL and other settings */
     evbus_sub *sub = evbus_subscribe(bus, "task.*", NULL, on_task, NULL);
-    int failed = !sub || evbus_publish(bus, "task.created", "{\"id\":7}") < 0 ||
-                 evbus_flush(bus, 3000) < 0 || /* waits for Redis, if there is one */
-                 evbus_close(bus, 3000) < 0;   /* waits for the handler */
-    if (failed)
-        fprintf(stderr, "%s\n", evbus_last_error());
+    if (!sub)
+        return fail();
+    if (evbus_publish(bus, "task.created", "{\"id\":7}") < 0)
+        return fail();
+    if (evbus_flush(bus, 3000) < 0) /* waits for Redis, if there is one */
+        return fail();
+    if (evbus_close(bus, 3000) < 0) /* waits for the handler */
+        return fail();
     evbus_unsubscribe(sub);
-    evbus_free(bus);
-    return failed;
+    return 0;
 }
