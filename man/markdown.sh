@@ -15,7 +15,9 @@ stamp() { # stamp SOURCE <MARKDOWN: the first line of the page
 convert() { # convert SOURCE; code needs no quotation marks
     hash mandoc pandoc || { echo 'make man needs mandoc and pandoc: run "make deps-all".' >&2 && exit 1; }
     printf '\n# %s(3)\n\n' "${1%.3}"
+    # mandoc indents the lines that it wraps, and pandoc would keep that indentation inside code.
     mandoc -T html -O fragment,man=%N.%S "$1" | sed 's/&#x2018;<code/<code/g; s/code>&#x2019;/code>/g' |
+        awk '/<pre/ { pre = 1 } !pre { sub(/^ +/, "") } /<\/pre>/ { pre = 0 } 1' |
         pandoc --from html --to gfm --wrap none --lua-filter markdown.lua
 }
 
