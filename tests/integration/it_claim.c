@@ -79,8 +79,11 @@ static void expect_once(int count)
 {
     ck_assert_msg(until(all_seen, &count, SOON), "%ld of %d", recorder_received(&seen), count);
     for (int n = 1; n <= count; n++)
-        ck_assert_msg(recorder_has(&seen, 0, n) == 1, "event %d: %d times", n,
-                      recorder_has(&seen, 0, n));
+        ck_assert_msg(recorder_has(&seen, 0, n), "event %d was not handled", n);
+    pthread_mutex_lock(&seen.lock);
+    long duplicates = seen.doubled;
+    pthread_mutex_unlock(&seen.lock);
+    ck_assert_int_eq(duplicates, 0);
 }
 
 static int64_t both(const char *name)
