@@ -650,8 +650,8 @@ static void lease_answered(const struct evb_reply *reply, void *user)
     if (!reply)
         return; /* evb_lease_lost() follows */
     bool error = reply->kind == EVB_REPLY_ERROR;
-    /* The key of witness.lua is optional, but Redis checks it before it runs the script. If the call
-     * is denied without it too, it was not the cause, and the next attempt has it again. */
+    /* The key of witness.lua is optional, but Redis checks it before it runs the script. If the
+     * call is also denied without it, it was not the cause, and the next attempt has it again. */
     bool key_denied = evb_reply_is_error(reply, EVB_ERROR_KEY);
     if (key_denied)
         lease->own_keys_only = !lease->own_keys_only;

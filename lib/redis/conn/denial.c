@@ -84,7 +84,7 @@ static const char *name_command(const char *error, enum evb_script script, struc
     long line = evb_error_denied_line(error);
     if (line == 0)
         return error;
-    evb_buf_text(out, EVB_COMMAND_DENIED ": the user needs");
+    evb_buf_printf(out, "%s: the user needs", evb_command_denied);
     return add_commands(out, line_of(script, line)) ? out->data : error;
 }
 
@@ -94,7 +94,7 @@ const char *evb_denial_of_call(const char *error, enum evb_script script, const 
     struct evb_buf text = {.data = out, .room = EVB_DENIAL_TEXT, .fixed = true};
     if (!evb_error_is(error, EVB_ERROR_KEY))
         return name_command(error, script, &text);
-    evb_buf_text(&text, EVB_KEY_DENIED ": the user needs");
+    evb_buf_printf(&text, "%s: the user needs", evb_key_denied);
     return add_keys(&text, words) ? out : error;
 }
 
@@ -104,6 +104,6 @@ const char *evb_denial_of_script(const char *error, enum evb_script script, cons
     struct evb_buf text = {.data = out, .room = EVB_DENIAL_TEXT, .fixed = true};
     if (!evb_error_is(error, EVB_ERROR_KEY))
         return name_command(error, script, &text);
-    evb_buf_printf(&text, EVB_KEY_DENIED ": the user needs ~%.*s*", LISTED_BYTES, key_prefix);
+    evb_buf_printf(&text, "%s: the user needs ~%.*s*", evb_key_denied, LISTED_BYTES, key_prefix);
     return out;
 }

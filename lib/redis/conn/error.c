@@ -5,6 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+const char evb_key_denied[] = "NOPERM a key is denied";
+const char evb_command_denied[] = "ACL failure in script";
+
 enum { KEY = EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN | EVB_ERROR_KEY };
 
 /* The first match counts. A row matches whole words at the start or, after '*', any part. */
@@ -29,10 +32,10 @@ static const struct row {
      EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN | EVB_ERROR_NO_STORE, NULL},
     {"NOPERM this user has no permissions to access one of the keys", KEY, NULL}, /* up to 7.0 */
     {"NOPERM No permissions to access a key", KEY, NULL},
-    {EVB_KEY_DENIED, KEY, NULL},
+    {evb_key_denied, KEY, NULL},
     {"NOPERM", EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN, NULL},
     {"The user executing the script", EVB_ERROR_PERMISSION, NULL}, /* up to 7.0 */
-    {EVB_COMMAND_DENIED, EVB_ERROR_PERMISSION, NULL},
+    {evb_command_denied, EVB_ERROR_PERMISSION, NULL},
     {"NOAUTH", EVB_ERROR_FATAL | EVB_ERROR_NO_LOGIN, "set redis.password"},
     {"WRONGPASS", EVB_ERROR_FATAL | EVB_ERROR_BAD_LOGIN, "check redis.username and redis.password"},
     {"NOSCRIPT", EVB_ERROR_FATAL | EVB_ERROR_NO_SCRIPT, NULL},
@@ -134,8 +137,7 @@ const char *evb_error_command(const char *error, char name[32])
     return strstr(error, ", with args");
 }
 
-/* 6.2: "... @user_script:4: ... The user executing the script can't run this command or subcommand";
- * 7.0 has the line at the end. */
+/* Redis 6.2 puts "@user_script:LINE" before the message, and 7.0 after it. */
 long evb_error_denied_line(const char *error)
 {
     static const char mark[] = "@user_script:";

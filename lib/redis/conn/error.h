@@ -42,8 +42,7 @@ enum {
 enum { EVB_RETRY_MS = 100, EVB_RETRY_SLOW_MS = 1000, EVB_DENIED_HOLD_MS = 3000 };
 
 /* How the errors of denial.h begin. */
-#define EVB_KEY_DENIED     "NOPERM a key is denied"
-#define EVB_COMMAND_DENIED "ACL failure in script"
+extern const char evb_key_denied[], evb_command_denied[];
 
 bool evb_error_is(const char *error, unsigned any_of);
 bool evb_reply_is_error(const struct evb_reply *reply, unsigned any_of); /* accepts NULL */
