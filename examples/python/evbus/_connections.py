@@ -1,72 +1,86 @@
 """Releases the connections that a handler call has left in thread-local storage.
 
-A discarded connection that is part of a reference cycle, as Django's is, stays open until a garbage collection. Only
-the collector knows whether something else still uses it, so this module runs the collector and never calls close().
+A discarded connection that is part of a reference cycle, as Django's and sqlite3's are, stays open until a garbage
+collection. It cannot wait for a later one even outside a transaction, because it may hold an advisory lock or an
+unfinished SELECT. So an idle connection is closed if it is provably unreachable, which leaves the memory to Python's
+own collections. For anything else this module runs the collector, which alone knows whether it is still in use.
 """
 
 from __future__ import annotations
 
 import gc
 import sys
-import time
-import types
 import weakref
 from contextlib import suppress
 from itertools import chain, starmap
+from time import CLOCK_MONOTONIC, clock_gettime, sleep
 from typing import Any, Dict, List, Optional
 
+from . import _drivers
+from ._garbage import CONTAINERS, NOT_SEARCHED, keep_unreachable, nearby
 from ._options import log
 
 SEARCHED = 100  # maximum number of objects that are examined after a call
-NOT_SEARCHED = (type, types.ModuleType, types.FunctionType, types.FrameType, types.GeneratorType, types.CoroutineType)
-CONTAINERS = (dict, list, tuple, set, frozenset)
 ADDRESS_LIFETIME = 10.0  # seconds for which an address is taken to identify an object
 FUTILE_LIMIT = 16  # after this many consecutive full collections that released nothing, they are rationed
 FUTILE_PAUSE = 50  # the pause between rationed collections, as a multiple of their duration
 COLLECTOR_WAIT = 5.0  # seconds to wait for another thread's collection
 
 
+def _now() -> float:
+    """Not time.monotonic(), which tests replace or freeze."""
+    return clock_gettime(CLOCK_MONOTONIC)
+
+
+def _weak_reference(target: object) -> Optional[weakref.ref[object]]:
+    """A reference that ends with the target. A connection of sqlite3 allows none; since 3.11 its cache does."""
+    with suppress(TypeError):
+        return weakref.ref(target)
+    for part in gc.get_referents(target):
+        if type(part).__module__ == "functools" and getattr(part, "__wrapped__", None) is target:
+            with suppress(TypeError):
+                return weakref.ref(part)
+    return None
+
+
 class Watch:
-    """Observes an object without keeping it. Some, such as sqlite3's connections, allow no weak reference."""
+    """Observes an object without keeping it from being collected."""
 
     def __init__(self, target: object) -> None:
-        self.address, self.kind = id(target), type(target)
-        self._expires = time.monotonic() + ADDRESS_LIFETIME
-        self._is_tracked = gc.is_tracked(target)
-        self._reference: Optional[weakref.ref[object]] = None
-        self._held: object = None
-        try:
-            self._reference = weakref.ref(target)
-        except TypeError:
-            self._held = target
+        self.address = id(target)
+        self._expires = _now() + ADDRESS_LIFETIME
+        self._reference = _weak_reference(target)
+        self._held = None if self._reference else target
+        # One that is no part of a cycle can be held during a collection. Its reference count then shows the result.
+        self._is_acyclic = not gc.is_tracked(target) or _drivers.is_connection(target)
 
     def survives_discarding(self) -> bool:
         if self._reference:
             return self.exists()
-        held, self._held = self._held, None
-        alone = object()
-        return sys.getrefcount(held) > sys.getrefcount(alone)
+        survives = self._has_other_holders()
+        if not (survives and self._is_acyclic):
+            self._held = None
+        return survives
+
+    def _has_other_holders(self) -> bool:
+        alone = [object()]
+        return self._held is not None and sys.getrefcount(self._held) > sys.getrefcount(alone[0])
 
     def exists(self) -> bool:
         if self._reference:
             return self._reference() is not None
-        if not self._is_tracked:  # the collector does not list it
-            return True
+        if self._is_acyclic:
+            return self.survives_discarding()
         # The list exists only during one instruction: holding a tuple that another thread is building would break it.
         return self.address in map(id, chain.from_iterable(starmap(gc.get_objects, [()])))
 
+    def end(self) -> None:
+        """Afterwards only is_current() may be called."""
+        self._held = None
+
     def is_current(self) -> bool:
         """Whether the address still stands for the same object."""
-        return self.exists() if self._reference else time.monotonic() < self._expires
-
-
-def _is_closed(connection: Any) -> bool:
-    django = sys.modules.get("django.db.backends.base.base")
-    with suppress(Exception):
-        if django and isinstance(connection, django.BaseDatabaseWrapper):
-            return connection.connection is None
-        return connection.closed in (True, 1)
-    return False
+        return self.exists() if self._reference else _now() < self._expires
 
 
 def _find_open(values: List[Any]) -> List[Any]:
@@ -78,12 +92,44 @@ def _find_open(values: List[Any]) -> List[Any]:
         if id(value) in seen or issubclass(kind, NOT_SEARCHED):
             continue
         seen.add(id(value))
-        if kind not in CONTAINERS and any("close" in vars(base) for base in kind.__mro__):
-            if not _is_closed(value):
+        if _drivers.has_close(value):
+            parts = _drivers.idle_session_parts(value)
+            if parts is not None:
+                pending += parts
+            elif not _drivers.is_closed(value):
                 found.append(value)
         elif len(pending) < SEARCHED and (kind not in CONTAINERS or len(value) <= SEARCHED):
             pending += [part for part in gc.get_referents(value) if type(part) not in (str, int)][:SEARCHED]
     return found
+
+
+def _wrapped_connections(holder: object) -> List[Any]:
+    """The open connections in an object's attributes. One of sqlite3 outlives its holder, being a cycle itself."""
+    parts = gc.get_referents(holder)[:SEARCHED]
+    parts += gc.get_referents(*(part for part in parts if type(part) is dict and len(part) <= SEARCHED))
+    return [part for part in parts if _drivers.is_connection(part) and not _drivers.is_closed(part)]
+
+
+def _close_idle(values: List[Any], found: List[Any]) -> List[Watch]:
+    """Discard the values, and close the idle connections that only they kept alive.
+
+    What may still be open either stays in `found` or is in the result.
+    """
+    garbage = nearby(values)
+    hidden = {id(one) for one in garbage if _drivers.has_close(one) and not _drivers.is_closed(one)} - set(
+        map(id, found)
+    )
+    if hidden:  # such as a lock file in an attribute of Django's connection, which no collection would free now
+        keep_unreachable(garbage, values, found)
+        found += [one for one in garbage if id(one) in hidden]
+    garbage[:] = [one for one in garbage if not _drivers.has_finalizer(one)]
+    watches = [Watch(one) for one in found if not _drivers.is_idle(one)]
+    found[:] = filter(_drivers.is_idle, found)  # a Watch would count as a user of these
+    values.clear()
+    keep_unreachable(garbage, found)
+    _drivers.close_idle(garbage)
+    found[:] = [one for one in found if not _drivers.is_closed(one)]
+    return watches
 
 
 def _collect_all() -> bool:
@@ -111,19 +157,23 @@ class Connections:
         self._paused_until = 0.0
         self._has_logged = False
 
-    def release(self, values: List[Any]) -> None:
+    def release(self, values: List[Any], succeeded: bool) -> None:
         """Empty the list, which has the last references to discarded values, and free what they hold open."""
-        watches = [Watch(one) for one in _find_open(values) if not self._is_shared(one)]
+        found = self._find_unshared(values)
+        kinds = {id(one): type(one) for one in found}
+        watches = _close_idle(values, found) if succeeded and any(map(_drivers.is_idle, found)) else []
+        watches += map(Watch, found)
+        found.clear()
         values.clear()
-        if not watches:
-            return
         left = [watch for watch in watches if watch.survives_discarding()]
-        if left and time.monotonic() >= self._paused_until:
+        if left and _now() >= self._paused_until:
             left = self._collect(left)
-        released = [watch for watch in watches if watch not in left]
-        if released and not self._has_logged:
+        for watch in left:
+            watch.end()
+            kinds.pop(watch.address, None)
+        if kinds and not self._has_logged:
             self._has_logged = True
-            kind = released[0].kind
+            kind = next(iter(kinds.values()))
             with suppress(Exception):  # a logging filter must not end the worker thread
                 log.warning(
                     "the handler of %s left a %s open in thread-local storage, which is discarded after each call. "
@@ -131,6 +181,11 @@ class Connections:
                     self._pattern,
                     f"{kind.__module__}.{kind.__qualname__}",
                 )
+
+    def _find_unshared(self, values: List[Any]) -> List[Any]:
+        found = [one for one in _find_open(values) if not self._is_shared(one)]
+        found += [part for one in found for part in _wrapped_connections(one) if not self._is_shared(part)]
+        return list({id(one): one for one in found}.values())
 
     def _is_shared(self, target: object) -> bool:
         watch = self._shared.get(id(target))
@@ -140,20 +195,20 @@ class Connections:
         """Returns those that are still in use."""
         gc.collect(1)  # cheap, and enough unless another collection ran during the call
         left = [watch for watch in watches if watch.exists()]
-        end = time.monotonic() + COLLECTOR_WAIT
-        while left and time.monotonic() < end:
-            start = time.monotonic()
+        end = _now() + COLLECTOR_WAIT
+        while left and _now() < end:
+            start = _now()
             collected = start >= Connections._next_collection and _collect_all()
-            duration = time.monotonic() - start
+            duration = _now() - start
             if collected:
                 Connections._next_collection = start + 2 * duration
             else:  # one collection then serves all threads that have waited
-                time.sleep(max(0.001, min(Connections._next_collection - start, COLLECTOR_WAIT)))
+                sleep(max(0.001, min(Connections._next_collection - start, COLLECTOR_WAIT)))
             left = [watch for watch in left if watch.exists()]
             if collected:
                 self._futile = self._futile + 1 if len(left) == len(watches) else 0
                 if self._futile >= FUTILE_LIMIT:
-                    self._paused_until = time.monotonic() + FUTILE_PAUSE * duration
+                    self._paused_until = _now() + FUTILE_PAUSE * duration
                 known = [watch for watch in list(self._shared.values()) if watch.is_current()]
                 self._shared = {watch.address: watch for watch in known + left}
                 break

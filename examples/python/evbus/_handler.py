@@ -98,10 +98,10 @@ class Handler(Subscription):
             event._completed = True
         return result
 
-    def _discard_locals(self, erase: Eraser) -> None:
+    def _discard_locals(self, erase: Eraser, result: int) -> None:
         values = erase()
         if values:
-            self._connections.release(values)
+            self._connections.release(values, succeeded=result != FAILED)
 
     def _call_function(self, event: Event) -> int:
         try:
@@ -201,7 +201,7 @@ class Callback(Handler):
             # The library's threads have a new Python state for each call. An inline call sees the publisher's.
             result = contextvars.copy_context().run(self._call, Event.received(lib.evbus_event_ref(address), bus))
             if erase_locals:
-                self._discard_locals(erase_locals)
+                self._discard_locals(erase_locals, result)
         finally:
             del self.running[call]
             this_thread.handles, this_thread.blocks_bus = outer

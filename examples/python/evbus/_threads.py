@@ -192,7 +192,7 @@ class Threads(Handler):
                 return False
             if erase_locals:
                 result = Context().run(self._call, event)
-                self._discard_locals(erase_locals)
+                self._discard_locals(erase_locals, result)
             else:
                 result = on_new_thread(self._call_as_worker, event)
             if result == LATER:

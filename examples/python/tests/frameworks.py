@@ -107,6 +107,20 @@ class Django(Jobs):
         self.assertEqual(seen, [(None, "en-us")] * JOBS)
         self.assertEqual(stored(), list(range(0, JOBS, 2)))
 
+    def test_an_idle_connection_loses_its_locks_without_a_collection(self) -> None:
+        def job(event: evbus.Event) -> None:
+            db.connection.cursor().execute("pragma locking_mode=exclusive")
+            with db.transaction.atomic():
+                db.connection.cursor().execute("insert into orders values (%s)", [event.data])
+
+        before = gc.get_stats()[2]["collections"]
+        with mock.patch.object(
+            Counted, "live", mock.Mock(add=id)
+        ):  # a weak reference would make it a shared connection
+            self.assertEqual(len(self.work(job)), 1)
+        self.assertEqual(gc.get_stats()[2]["collections"], before)
+        self.assertEqual(stored(), list(range(JOBS)))
+
     def test_a_closed_connection_needs_no_collection_or_warning(self) -> None:
         def job(event: evbus.Event) -> None:
             db.connection.cursor().execute("select 1")
@@ -168,6 +182,31 @@ class SQLAlchemy(Jobs):
         self.assertEqual(seen, [(None, 0)] * JOBS)
         self.assertEqual(stored(), list(range(0, JOBS, 2)))
         self.assertEqual(Counted.opened, 1, "the pool's connection stays open")
+
+    def test_a_committed_session_needs_no_collection(self) -> None:
+        checked_out = []
+
+        def job(event: evbus.Event) -> None:
+            checked_out.append(self.engine.pool.checkedout())
+            self.session.info["cycle"] = self.session()
+            self.session.execute(sqlalchemy.text("insert into orders values (:number)"), {"number": event.data})
+            self.session.commit()
+
+        before = gc.get_stats()[2]["collections"]
+        self.work(job)
+        self.assertEqual(gc.get_stats()[2]["collections"], before)
+        self.assertEqual((checked_out, stored(), Counted.opened), ([0] * JOBS, list(range(JOBS)), 1))
+
+    def test_a_session_returns_the_connection_that_it_is_bound_to(self) -> None:
+        checked_out = []
+
+        def job(event: evbus.Event) -> None:
+            checked_out.append(self.engine.pool.checkedout())
+            session = self.session(bind=self.engine.connect())
+            session.info["cycle"] = session
+
+        self.work(job)
+        self.assertEqual(checked_out, [0] * JOBS)
 
     def test_a_session_can_be_kept(self) -> None:
         sessions = []
