@@ -174,6 +174,8 @@ const char *evbus_config_get(const evbus_config *config, const char *key);
  * value is bad, no variable takes effect; but a bad LOG_LEVEL, POLL_INTERVAL or other unprefixed
  * variable that does not concern the connection is ignored, with a warning in the log. */
 int evbus_config_load_env(evbus_config *config, const char *prefix);
+/* The same for a runtime with its own environment: "NAME=value" strings, followed by NULL. */
+int evbus_config_load_vars(evbus_config *config, const char *prefix, const char *const *vars);
 int evbus_config_load_file(evbus_config *config, const char *path); /* lines "key = value" */
 /* For passwords that expire: `fn` is called on the bus's loop before each connection, instead of
  * redis.password and redis.password.file. It must not block. NULL: the settings count again. */

@@ -21,6 +21,8 @@
 
 #define MASK "****"
 
+enum { WARNING_MAX = 700 }; /* a warning that lists settings stops growing at this length */
+
 struct row {
     struct evb_option option; /* its `out` is not used */
     const char *def, *aliases, *help;
@@ -83,6 +85,7 @@ struct value {
     char *origin;   /* owned; NULL: default */
     int64_t number; /* the default's too */
     int rank;       /* 2 * layer, + 1 when named by its own key and not by redis.url */
+    int file;       /* the number of the settings file that it is from; 0: another source */
     bool given;     /* false with a rank: a redis.url left it out, or it was given empty */
     bool masked;    /* may be a password: never shown */
     struct implied {
@@ -98,6 +101,7 @@ struct evbus_config {
     char *channels, *claims; /* owned; channel.prefix and claim.prefix when they are not given */
     char *warnings[EVB_WARNING_COUNT]; /* owned; NULL: none */
     struct evb_mistake *mistakes;      /* owned: for EVB_WARNING_SET and EVB_WARNING_FILE */
+    int files;                         /* how many settings files were loaded */
     evbus_password_fn password_fn;     /* NULL: the settings have the password */
     void *password_user;               /* borrowed: its argument */
 };
@@ -150,6 +154,7 @@ static int value_store(evbus_config *config, enum evb_cfg id, int rank, const ch
     struct value *value = &config->values[id];
     struct value next = {.number = text ? number : default_number(id),
                          .rank = rank,
+                         .file = rank / 2 == EVB_LAYER_FILE ? config->files : 0,
                          .given = text != NULL,
                          .origin = evb_strdup(origin)};
 
@@ -348,19 +353,73 @@ static bool is_address(enum evb_cfg id)
            id == EVB_CFG_REDIS_DB || id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES;
 }
 
+static bool names_server(enum evb_cfg id)
+{
+    return id == EVB_CFG_REDIS_URL || id == EVB_CFG_REDIS_HOST || id == EVB_CFG_REDIS_PATH ||
+           id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES;
+}
+
+/* Adds a setting and its origin to a warning's list. Never the value: it may contain a password. */
+static int warning_add(evbus_config *draft, enum evb_cfg_warning which, const char *head,
+                       enum evb_cfg id, const char *origin)
+{
+    const char *old = draft->warnings[which];
+    char entry[300];
+    struct evb_buf buf;
+
+    snprintf(entry, sizeof entry, "%s (%s)", keys[id], origin);
+    for (char *p = entry; *p; p++)
+        if ((unsigned char)*p < 0x20)
+            *p = '?';
+    if (old && (strstr(old, entry) || strlen(old) > WARNING_MAX))
+        return 0;
+    evb_buf_init(&buf);
+    evb_buf_printf(&buf, "%s%s %s", old ? old : head, old ? "," : ":", entry);
+    char *text = evb_buf_take(&buf);
+    if (!text)
+        return evb_fail_memory();
+    evb_config_warn(draft, which, text);
+    return 0;
+}
+
+/* Overridden values are not stored, so both warnings are prepared here, and evb_config_warning()
+ * picks the one that applies. memory:// in a file is a default that a deployment may override. */
+static int address_note(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
+                        const char *text)
+{
+    if (!names_server(id) || !*text)
+        return 0;
+    if (!evb_url_is_memory(text))
+        return warning_add(draft, EVB_WARNING_MEMORY,
+                           "memory:// is in effect, so these settings are ignored", id,
+                           source->origin);
+    if (source->layer == EVB_LAYER_FILE || source->layer == EVB_LAYER_CODE)
+        return 0;
+    return warning_add(draft, EVB_WARNING_SERVER,
+                       "a source of higher precedence selects a real server, so memory:// is "
+                       "ignored",
+                       id, source->origin);
+}
+
 int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
                       const char *text)
 {
-    int rank = (int)source->layer * 2 + (id != EVB_CFG_REDIS_URL);
+    int rank = (int)source->layer * 2 + (id != EVB_CFG_REDIS_URL), error = 0;
+    char *bare = NULL;
 
-    if (draft->values[id].rank > rank)
-        return 0;
-    if (!is_address(id))
-        return assign(draft, id, source, rank, text);
-    char *bare = evb_unwrap(text);
-    int error = bare ? assign(draft, id, source, rank, bare) : evb_fail_memory();
+    if (is_address(id) && !(text = bare = evb_unwrap(text)))
+        return evb_fail_memory();
+    if (draft->values[id].rank <= rank)
+        error = assign(draft, id, source, rank, text);
+    if (!error)
+        error = address_note(draft, id, source, text);
     evb_wipe_free(bare);
     return error;
+}
+
+void evb_config_next_file(evbus_config *draft)
+{
+    draft->files++;
 }
 
 int evb_config_find(const char *label, const char *key)
@@ -422,6 +481,46 @@ static bool is_fallback(const evbus_config *config, enum evb_cfg id)
     return config->values[id].rank / 2 == EVB_LAYER_FALLBACK;
 }
 
+static bool has_stronger_source(const struct value *value, const struct value *other)
+{
+    return value->rank / 2 != other->rank / 2 ? value->rank > other->rank
+                                              : value->file > other->file;
+}
+
+/* The value of redis.path or redis.url that selects memory://. NULL: there is none, or a stronger
+ * source names a server. A server from the same source loses, so that a test cannot reach it. */
+static const struct value *memory_value(const evbus_config *config)
+{
+    const struct value *path = &config->values[EVB_CFG_REDIS_PATH];
+    const struct value *memory =
+        evb_url_is_memory(path->text) ? path : &config->values[EVB_CFG_REDIS_URL];
+
+    if (!evb_url_is_memory(memory->text) || has_stronger_source(path, memory))
+        return NULL;
+    for (int i = EVB_CFG_REDIS_HOST; i <= EVB_CFG_CLUSTER_NODES; i++)
+        if (names_server((enum evb_cfg)i) && config->values[i].given &&
+            has_stronger_source(&config->values[i], memory))
+            return NULL;
+    return memory;
+}
+
+/* With memory://, the settings for reaching a real server keep their defaults. */
+static bool is_void_in_memory(const evbus_config *config, enum evb_cfg id)
+{
+    bool needs_server = id == EVB_CFG_REDIS_HOST || id == EVB_CFG_REDIS_PORT ||
+                        (id >= EVB_CFG_SENTINEL_HOSTS && id <= EVB_CFG_CLUSTER_NODES);
+
+    return needs_server && memory_value(config);
+}
+
+/* The stored value of a setting, or for redis.path the memory:// URL that replaces it. */
+static const struct value *value_of(const evbus_config *config, enum evb_cfg id)
+{
+    const struct value *memory = id == EVB_CFG_REDIS_PATH ? memory_value(config) : NULL;
+
+    return memory ? memory : &config->values[id];
+}
+
 static bool counts(const evbus_config *config, enum evb_cfg id);
 
 /* A fallback must not change or contradict a server that another source describes. */
@@ -438,6 +537,10 @@ static bool is_unused_fallback(const evbus_config *config, enum evb_cfg id)
 
 static bool counts(const evbus_config *config, enum evb_cfg id)
 {
+    if (id == EVB_CFG_REDIS_PATH && memory_value(config))
+        return true;
+    if (is_void_in_memory(config, id))
+        return false;
     for (size_t i = 0; i < EVB_COUNT(rivals); i++) {
         const struct value *other = &config->values[rivals[i].other];
         if (rivals[i].id == id && other->given && other->rank > config->values[id].rank)
@@ -451,7 +554,8 @@ static const struct value *host_with_port(const evbus_config *config, enum evb_c
 {
     const struct value *host = &config->values[EVB_CFG_REDIS_HOST];
 
-    return id == EVB_CFG_REDIS_PORT && host->implied.port && host->rank > config->values[id].rank
+    return id == EVB_CFG_REDIS_PORT && host->implied.port && host->rank > config->values[id].rank &&
+                   !memory_value(config)
                ? host
                : NULL;
 }
@@ -527,7 +631,7 @@ const char *evb_config_text(const evbus_config *config, enum evb_cfg id)
     if (host_with_port(config, id))
         return host_with_port(config, id)->implied.port_text;
     if (counts(config, id))
-        return config->values[id].text;
+        return value_of(config, id)->text;
     if (id == EVB_CFG_BUS_NAME)
         return *evb_platform_program_name() ? evb_platform_program_name() : "evbus";
     const char *by_format = format_default(config, id);
@@ -545,7 +649,7 @@ int64_t evb_config_number(const evbus_config *config, enum evb_cfg id)
 {
     if (host_with_port(config, id))
         return host_with_port(config, id)->implied.port;
-    if (is_unused_fallback(config, id))
+    if (is_unused_fallback(config, id) || is_void_in_memory(config, id))
         return default_number(id);
     return id == EVB_CFG_BUS_MODE ? mode_resolve(config) : config->values[id].number;
 }
@@ -586,7 +690,8 @@ static const char *master_warning(const evbus_config *config)
     bool hosts = is_fallback(config, EVB_CFG_SENTINEL_HOSTS)
                      ? counts(config, EVB_CFG_SENTINEL_HOSTS)
                      : config->values[EVB_CFG_SENTINEL_HOSTS].given;
-    if (hosts || !config->values[EVB_CFG_SENTINEL_MASTER].given || evb_config_is_local(config))
+    if (hosts || !config->values[EVB_CFG_SENTINEL_MASTER].given || evb_config_is_local(config) ||
+        memory_value(config))
         return NULL;
     return "sentinel.master is set, but no Sentinel is used, so the bus cannot follow a failover: "
            "set sentinel.hosts (REDIS_SENTINELS)";
@@ -602,6 +707,10 @@ const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning 
         return verify_warning(config);
     if (which == EVB_WARNING_MASTER)
         return master_warning(config);
+    if (which == EVB_WARNING_MEMORY || which == EVB_WARNING_SERVER) {
+        bool applies = which == (memory_value(config) ? EVB_WARNING_MEMORY : EVB_WARNING_SERVER);
+        return applies && evb_config_wants_redis(config) ? config->warnings[which] : NULL;
+    }
     if (which == EVB_WARNING_SET || which == EVB_WARNING_FILE)
         return evb_mistakes_first(config->mistakes, (int)which);
     if (which != EVB_WARNING_SHARED)
@@ -626,6 +735,7 @@ struct evb_mistake **evb_config_mistakes(evbus_config *config)
 /* False: no memory. */
 static bool copy_into(evbus_config *copy, const evbus_config *config)
 {
+    copy->files = config->files;
     copy->password_fn = config->password_fn;
     copy->password_user = config->password_user;
     if (!evb_mistakes_copy(&copy->mistakes, config->mistakes))
@@ -639,6 +749,7 @@ static bool copy_into(evbus_config *copy, const evbus_config *config)
         if (from->rank &&
             value_store(copy, (enum evb_cfg)i, from->rank, from->origin, from->text, from->number))
             return false;
+        copy->values[i].file = from->file;
         copy->values[i].masked = from->masked;
         copy->values[i].implied = from->implied;
     }
@@ -718,8 +829,10 @@ int evbus_config_set_password_source(evbus_config *config, evbus_password_fn fn,
 static const char *config_origin(const evbus_config *config, enum evb_cfg id)
 {
     const struct value *host = host_with_port(config, id);
-    const char *origin = host ? host->origin : config->values[id].origin;
+    const char *origin = host ? host->origin : value_of(config, id)->origin;
 
+    if (config->values[id].given && is_void_in_memory(config, id))
+        return "ignored with memory://";
     if (is_fallback(config, id) && !counts(config, id))
         return "default";
     return origin ? origin : format_default(config, id) ? "wire.format" : "default";
@@ -884,7 +997,8 @@ static int port_check(const evbus_config *config)
     const struct value *host = &config->values[EVB_CFG_REDIS_HOST],
                        *port = &config->values[EVB_CFG_REDIS_PORT];
 
-    if (!host->implied.port || host->rank != port->rank || host->implied.port == port->number)
+    if (memory_value(config) || !host->implied.port || host->rank != port->rank ||
+        host->implied.port == port->number)
         return 0;
     return evb_fail(EVBUS_EINVAL,
                     "redis.host (%s) and redis.port (%s) name different ports, %d and %s: remove "

@@ -61,6 +61,8 @@ enum evb_cfg_warning {
     EVB_WARNING_FOREIGN, /* unprefixed variables whose values cannot be used */
     EVB_WARNING_VERIFY,  /* the URL asks for less verification than there is */
     EVB_WARNING_MASTER,  /* a master name without Sentinels */
+    EVB_WARNING_MEMORY,  /* memory:// overrides settings that name a server */
+    EVB_WARNING_SERVER,  /* a server overrides the environment's memory:// */
     EVB_WARNING_COUNT
 };
 const char *evb_config_warning(const evbus_config *config,
@@ -91,6 +93,8 @@ const char *evb_config_aliases(enum evb_cfg id);      /* separated by spaces */
  * has already is not even looked at. */
 int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
                       const char *text);
+/* What `draft` reads from a file from now on takes precedence over earlier files. */
+void evb_config_next_file(evbus_config *draft);
 /* The draft replaces the settings, unless there is an `error`. Frees it, and returns `error`. */
 int evb_config_commit(evbus_config *config, evbus_config *draft, int error);
 void evb_config_warn(evbus_config *config, enum evb_cfg_warning which,

@@ -28,6 +28,22 @@ struct env_layer {
     bool by_key, by_alias;
 };
 
+/* Here and below, `vars` is the list of evbus_config_load_vars(), or NULL for the environment. */
+static const char *variable_get(const char *const *vars, const char *name)
+{
+    size_t length = strlen(name);
+
+    if (!vars)
+        return getenv(name);
+    for (; *vars; vars++) {
+        if (strcmp(*vars, name) == 0)
+            return getenv(name);
+        if (strncmp(*vars, name, length) == 0 && (*vars)[length] == '=')
+            return *vars + length + 1;
+    }
+    return NULL;
+}
+
 static bool env_counts(enum evb_cfg id, const char *value)
 {
     /* a Service named "redis" makes Kubernetes and Docker put tcp://10.0.0.1:6379 into REDIS_PORT
@@ -44,18 +60,19 @@ static void variable_name(int id, const char *prefix, char name[NAME_ROOM])
         *p = *p == '.' ? '_' : evb_ascii_upper(*p);
 }
 
-static const char *env_by_key(enum evb_cfg id, const char *prefix, char name[NAME_ROOM])
+static const char *env_by_key(const char *const *vars, enum evb_cfg id, const char *prefix,
+                              char name[NAME_ROOM])
 {
     const char *value;
 
     variable_name((int)id, prefix, name);
-    value = getenv(name);
+    value = variable_get(vars, name);
     return value && env_counts(id, value) ? value : NULL;
 }
 
 /* The first variable that is set, by the aliases from *alias on, which moves behind it. */
-static const char *env_by_alias(enum evb_cfg id, const char *prefix, const char **alias,
-                                char name[NAME_ROOM])
+static const char *env_by_alias(const char *const *vars, enum evb_cfg id, const char *prefix,
+                                const char **alias, char name[NAME_ROOM])
 {
     while (**alias) {
         size_t length = strcspn(*alias, " ");
@@ -64,7 +81,7 @@ static const char *env_by_alias(enum evb_cfg id, const char *prefix, const char 
         snprintf(name, NAME_ROOM, "%s%.*s", prefix, (int)length, *alias);
         *alias += length;
         *alias += **alias == ' ';
-        value = getenv(name);
+        value = variable_get(vars, name);
         if (value && env_counts(id, value))
             return value;
     }
@@ -116,16 +133,17 @@ static void foreign_add(struct evb_buf *warning)
         warning->length ? "; " : "environment variables that are ignored: ", evbus_last_error());
 }
 
-static int env_load(evbus_config *draft, const struct env_layer *layer, struct evb_buf *foreign)
+static int env_load(evbus_config *draft, const char *const *vars, const struct env_layer *layer,
+                    struct evb_buf *foreign)
 {
     for (int i = 0; i < EVB_CFG_COUNT; i++) {
         enum evb_cfg id = (enum evb_cfg)i;
         char name[NAME_ROOM];
         const char *alias = layer->by_alias ? evb_config_aliases(id) : "";
-        const char *value = layer->by_key ? env_by_key(id, layer->prefix, name) : NULL;
+        const char *value = layer->by_key ? env_by_key(vars, id, layer->prefix, name) : NULL;
 
         if (!value)
-            value = env_by_alias(id, layer->prefix, &alias, name);
+            value = env_by_alias(vars, id, layer->prefix, &alias, name);
         while (value) {
             struct evb_cfg_source source = {layer->layer, name, name};
             char text[32];
@@ -136,7 +154,7 @@ static int env_load(evbus_config *draft, const struct env_layer *layer, struct e
                 return error;
             /* of two variables about TLS a "no" must not hide a "yes" */
             value = error || (id == EVB_CFG_TLS_ENABLED && !evb_config_number(draft, id))
-                        ? env_by_alias(id, layer->prefix, &alias, name)
+                        ? env_by_alias(vars, id, layer->prefix, &alias, name)
                         : NULL;
         }
     }
@@ -145,7 +163,8 @@ static int env_load(evbus_config *draft, const struct env_layer *layer, struct e
 
 /* Programs written for earlier releases may have these in their environment for another client, so
  * they rank below all other sources, and an unusable one is only a warning. */
-static int fallbacks_load(evbus_config *draft, const char *prefix, struct evb_buf *foreign)
+static int fallbacks_load(evbus_config *draft, const char *const *vars, const char *prefix,
+                          struct evb_buf *foreign)
 {
     static const struct {
         enum evb_cfg id;
@@ -157,7 +176,7 @@ static int fallbacks_load(evbus_config *draft, const char *prefix, struct evb_bu
     for (size_t i = 0; i < EVB_COUNT(fallbacks); i++) {
         char name[NAME_ROOM];
         const char *alias = fallbacks[i].alias;
-        const char *value = env_by_alias(fallbacks[i].id, prefix, &alias, name);
+        const char *value = env_by_alias(vars, fallbacks[i].id, prefix, &alias, name);
         struct evb_cfg_source source = {EVB_LAYER_FALLBACK, name, name};
         int error = value ? evb_config_assign(draft, fallbacks[i].id, &source, value) : 0;
 
@@ -258,13 +277,14 @@ static void unknown_add(struct evb_buf *out, const char *name)
 }
 
 /* They are no error: the name may be somebody else's. */
-static int unknown_look(evbus_config *draft, const char *prefix)
+static int unknown_look(evbus_config *draft, const char *const *vars, const char *prefix)
 {
     struct evb_buf out;
+    const char *const *entry = vars ? vars : (const char *const *)evb_platform_environment();
     int more = 0;
 
     evb_buf_init(&out);
-    for (char **entry = evb_platform_environment(); entry && *entry; entry++) {
+    for (; entry && *entry; entry++) {
         char name[NAME_ROOM];
         const char *value = evb_find_or_end(*entry, '=');
         snprintf(name, sizeof name, "%.*s", (int)(value - *entry), *entry);
@@ -294,7 +314,8 @@ static bool prefix_good(const char *prefix)
     return prefix[length] == '\0' && length <= PREFIX_MAX;
 }
 
-static int load_env(evbus_config *config, const char *prefix)
+static int load_env(const char *call, evbus_config *config, const char *const *vars,
+                    const char *prefix)
 {
     const struct env_layer layers[] = {
         {EVB_LAYER_ENV, OWN_PREFIX, true, false},
@@ -307,27 +328,25 @@ static int load_env(evbus_config *config, const char *prefix)
     int error = 0;
 
     if (!config)
-        return evb_fail(EVBUS_EINVAL, "evbus_config_load_env: config is NULL");
+        return evb_fail(EVBUS_EINVAL, "%s: config is NULL", call);
     if (prefix && !prefix_good(prefix))
-        return evb_fail(EVBUS_EINVAL,
-                        "evbus_config_load_env: the prefix must be of A-Z a-z 0-9 _, at most %d "
-                        "bytes",
-                        PREFIX_MAX);
+        return evb_fail(EVBUS_EINVAL, "%s: the prefix must be of A-Z a-z 0-9 _, at most %d bytes",
+                        call, PREFIX_MAX);
     draft = evb_config_copy(config);
     if (!draft)
         return EVBUS_ENOMEM;
     evb_buf_init(&foreign);
     for (size_t i = 0; i < EVB_COUNT(layers) && !error; i++)
         if (layers[i].prefix)
-            error = env_load(draft, &layers[i], &foreign);
+            error = env_load(draft, vars, &layers[i], &foreign);
     if (!error)
-        error = fallbacks_load(draft, "", &foreign);
+        error = fallbacks_load(draft, vars, "", &foreign);
     if (!error && prefix)
-        error = fallbacks_load(draft, prefix, &foreign);
+        error = fallbacks_load(draft, vars, prefix, &foreign);
     evb_config_warn(draft, EVB_WARNING_FOREIGN, foreign.data);
     if (!error && foreign.failed)
         error = evb_fail_memory();
-    error = error ? error : unknown_look(draft, prefix);
+    error = error ? error : unknown_look(draft, vars, prefix);
     evb_config_warn(draft, EVB_WARNING_REFUSED, NULL);
     if (!error)
         evb_failure_restore(&before);
@@ -336,15 +355,24 @@ static int load_env(evbus_config *config, const char *prefix)
 
 /* Who does not look at the answer opens a bus without what the environment says, without Redis say:
  * its log tells. */
-int evbus_config_load_env(evbus_config *config, const char *prefix)
+static int note_env_result(evbus_config *config, int error)
 {
-    int error = load_env(config, prefix);
-
     if (error && config)
         evb_config_warn(config, EVB_WARNING_REFUSED, evb_strdup(evbus_last_error()));
     if (error)
         evb_none(EVB_NO_HANDLE);
     return error;
+}
+
+int evbus_config_load_env(evbus_config *config, const char *prefix)
+{
+    return note_env_result(config, load_env(__func__, config, NULL, prefix));
+}
+
+int evbus_config_load_vars(evbus_config *config, const char *prefix, const char *const *vars)
+{
+    return note_env_result(config, vars ? load_env(__func__, config, vars, prefix)
+                                        : evb_fail(EVBUS_EINVAL, "%s: vars is NULL", __func__));
 }
 
 /* 'it''s', undone in place; NULL if it does not end, or more than a comment follows. */
@@ -456,6 +484,7 @@ static int load_file(evbus_config *config, const char *path)
     struct file file = {evb_config_copy(config), path};
     if (!file.draft)
         return evb_fail_memory();
+    evb_config_next_file(file.draft);
     return evb_config_commit(config, file.draft,
                              evb_lines_read(path, "a settings file", FILE_MAX, line_load, &file));
 }

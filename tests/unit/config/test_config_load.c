@@ -3,6 +3,7 @@
 #include "base/list.h"
 #include "config/config.h"
 #include "harness/check.h"
+#include <ctype.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -569,6 +570,127 @@ START_TEST(empty_in_code_holds)
 }
 END_TEST
 
+static const struct {
+    const char *key, *variable, *value; /* the variable without a layer's prefix; NULL: by key */
+} servers[] = {
+    {"redis.host", "HOST", "prod:7000"},
+    {"redis.path", NULL, "/prod.sock"},
+    {"sentinel.hosts", "SENTINELS", "prod"},
+    {"cluster.nodes", "CLUSTER_NODES", "prod"},
+};
+
+/* False: this layer has no name for the setting. */
+static bool say_server(char *said_file, char *said_code, int layer, size_t server)
+{
+    char name[64], *said = layer == 0 ? said_file : said_code;
+
+    if (!names[layer]) {
+        sprintf(said + strlen(said), "%s = %s\n", servers[server].key, servers[server].value);
+        return true;
+    }
+    if (layer == 1 && !servers[server].variable)
+        return false;
+    if (layer == 1)
+        snprintf(name, sizeof name, "REDIS_%s", servers[server].variable);
+    else
+        snprintf(name, sizeof name, "%s_%s", layer == 2 ? "APP" : "EVBUS", servers[server].key);
+    for (char *p = name; *p; p++)
+        *p = *p == '.' ? '_' : (char)toupper(*p);
+    return setenv(name, servers[server].value, 1) == 0;
+}
+
+START_TEST(memory_against_server)
+{
+    int order = _i % ORDERS, memory = _i / ORDERS % LAYERS, real = _i / ORDERS / LAYERS % LAYERS;
+    size_t server = (size_t)(_i / ORDERS / LAYERS / LAYERS);
+    char said_file[100] = "", said_code[100] = "";
+
+    if (order % 2)
+        say(said_file, said_code, memory, "URL", "memory://a");
+    if (!say_server(said_file, said_code, real, server))
+        return;
+    if (order % 2 == 0)
+        say(said_file, said_code, memory, "URL", "memory://a");
+    load_in_order(order, said_file, said_code);
+    evbus_config *copy = evb_config_copy(config);
+    bool wins = memory >= real;
+    const char *ignored = evb_config_warning(copy, EVB_WARNING_MEMORY);
+    ck_assert_int_eq(evb_config_check(copy), 0);
+    ck_assert_int_eq(strcmp(evbus_config_get(copy, "redis.path"), "memory://a") == 0, wins);
+    ck_assert_int_eq(!strstr(evbus_config_get(copy, servers[server].key), "prod"), wins);
+    ck_assert_int_eq(ignored && strstr(ignored, servers[server].key), wins);
+    ck_assert_int_eq(evb_config_warning(copy, EVB_WARNING_SERVER) != NULL, !wins && memory > 0);
+    evbus_config_free(copy);
+}
+END_TEST
+
+START_TEST(memory_lists_what_it_ignores_without_values)
+{
+    setenv(_i ? "EVBUS_REDIS_PATH" : "EVBUS_REDIS_URL", "memory://", 1);
+    setenv("EVBUS_REDIS_HOST", "prod:1", 1);
+    setenv("EVBUS_REDIS_PORT", "2", 1);
+    setenv("EVBUS_SENTINEL_HOSTS", "prod", 1);
+    setenv("EVBUS_SENTINEL_MASTER", "prod", 1);
+    setenv("EVBUS_CLUSTER_NODES", "prod", 1);
+    setenv("REDIS_URL", "redis://:" CANARY "@prod", 1);
+    for (int i = 0; i < 2; i++)
+        ck_assert_int_eq(evbus_config_load_env(config, NULL), 0);
+    ck_assert_int_eq(evb_config_check(config), 0);
+    ck_assert_str_eq(evbus_config_get(config, "redis.path"), "memory://");
+    ck_assert_str_eq(origin("redis.host"), "ignored with memory://");
+    ck_assert_ptr_null(evb_config_warning(config, EVB_WARNING_MASTER));
+    ck_assert_str_eq(evb_config_warning(config, EVB_WARNING_MEMORY),
+                     "memory:// is in effect, so these settings are ignored: redis.host "
+                     "(EVBUS_REDIS_HOST), sentinel.hosts (EVBUS_SENTINEL_HOSTS), cluster.nodes "
+                     "(EVBUS_CLUSTER_NODES), redis.url (REDIS_URL)");
+}
+END_TEST
+
+START_TEST(later_file_overrides_memory)
+{
+    static const char *const texts[] = {"redis.url = memory://\n", "redis.host = prod\n"};
+
+    for (int i = 0; i < 2; i++) {
+        file_write(texts[i ^ _i], strlen(texts[i ^ _i]));
+        ck_assert_int_eq(evbus_config_load_file(config, path), 0);
+    }
+    ck_assert_int_eq(evbus_config_set(config, "bus.name", "copied"), 0);
+    ck_assert_str_eq(evbus_config_get(config, "redis.path"), _i ? "memory://" : "");
+    ck_assert_str_eq(evbus_config_get(config, "redis.host"), _i ? "127.0.0.1" : "prod");
+}
+END_TEST
+
+START_TEST(vars_replace_the_environment_at_its_rank)
+{
+    static const char *const vars[] = {"EVBUS_REDIS_HOSTS=typo",
+                                       "EVBUS_REDIS_HOST=list",
+                                       "APP_REDIS_DB=3",
+                                       "EVBUS_REDIS_PORT=1",
+                                       "EVBUS_BUS_NAME",
+                                       "EVBUS_KEY_PREFIX",
+                                       "",
+                                       NULL};
+    static const char text[] = "redis.host = file\n";
+
+    setenv("EVBUS_REDIS_URL", "unix:///process", 1);
+    setenv("EVBUS_BUS_NAME", "process", 1);
+    file_write(text, sizeof text - 1);
+    ck_assert_int_eq(evbus_config_set(config, "redis.port", "2"), 0);
+    ck_assert_int_eq(evbus_config_load_vars(config, "APP_", vars), 0);
+    ck_assert_int_eq(evbus_config_load_file(config, path), 0);
+    ck_assert_str_eq(origin("redis.host"), "EVBUS_REDIS_HOST");
+    ck_assert_str_eq(evbus_config_get(config, "redis.host"), "list");
+    ck_assert_str_eq(evbus_config_get(config, "redis.port"), "2");
+    ck_assert_str_eq(evbus_config_get(config, "redis.db"), "3");
+    ck_assert_str_eq(evbus_config_get(config, "redis.path"), "");
+    ck_assert_str_eq(evbus_config_get(config, "bus.name"), "process");
+    ck_assert_str_eq(origin("key.prefix"), "default");
+    ck_assert_ptr_nonnull(strstr(evb_config_warning(config, EVB_WARNING_UNKNOWN), "_HOSTS"));
+    ck_assert_int_eq(evbus_config_load_vars(config, NULL, NULL), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_config_load_vars(NULL, NULL, vars), EVBUS_EINVAL);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("config load");
@@ -598,6 +720,11 @@ int main(void)
     tcase_add_test(tests, url_behind_single_key);
     tcase_add_test(tests, host_against_path);
     tcase_add_test(tests, empty_in_code_holds);
+    tcase_add_loop_test(tests, memory_against_server, 0,
+                        (int)EVB_COUNT(servers) * LAYERS * LAYERS * ORDERS);
+    tcase_add_loop_test(tests, memory_lists_what_it_ignores_without_values, 0, 2);
+    tcase_add_loop_test(tests, later_file_overrides_memory, 0, 2);
+    tcase_add_test(tests, vars_replace_the_environment_at_its_rank);
     srunner_set_fork_status(runner, CK_NOFORK); /* a process each costs more than they do */
     srunner_run_all(runner, CK_NORMAL);
     int failed = srunner_ntests_failed(runner);

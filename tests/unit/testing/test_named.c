@@ -138,6 +138,20 @@ START_TEST(log_and_health_say_that_nothing_persists)
 }
 END_TEST
 
+START_TEST(url_overrides_a_server_and_the_log_says_so)
+{
+    char settings[200];
+    snprintf(settings, sizeof settings, "redis.path='%s/absent'", suite_folder());
+    evbus *other = evbus_open_url(URL, settings);
+    evbus_set_log(other, EVBUS_LOG_WARNING, count_warning, "are ignored: redis.path (set)");
+    bus_publish(other, "order.paid", "{}");
+    advance(0);
+    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(stored(URL, "type=order.paid"), 1);
+    bus_end(other);
+}
+END_TEST
+
 START_TEST(outbox_file_keeps_its_events_for_redis)
 {
     char file[200], absent[200];
@@ -296,6 +310,7 @@ int main(int argc, char **argv)
                         EVBUS_TEST_SILENT + 1);
     tcase_add_test(tests, lost_and_late_replies_disconnect);
     tcase_add_test(tests, log_and_health_say_that_nothing_persists);
+    tcase_add_test(tests, url_overrides_a_server_and_the_log_says_so);
     tcase_add_test(tests, outbox_file_keeps_its_events_for_redis);
     tcase_add_test(tests, nothing_listens);
     tcase_add_test(tests, forked_child_gets_an_empty_store_and_a_warning);
