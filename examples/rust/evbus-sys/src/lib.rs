@@ -149,6 +149,11 @@ extern "C" {
     ) -> c_int;
     pub fn evbus_config_get(config: *const evbus_config, key: *const c_char) -> *const c_char;
     pub fn evbus_config_load_env(config: *mut evbus_config, prefix: *const c_char) -> c_int;
+    pub fn evbus_config_load_vars(
+        config: *mut evbus_config,
+        prefix: *const c_char,
+        vars: *const *const c_char,
+    ) -> c_int;
     pub fn evbus_config_load_file(config: *mut evbus_config, path: *const c_char) -> c_int;
     pub fn evbus_config_set_password_source(
         config: *mut evbus_config,
