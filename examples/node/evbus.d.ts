@@ -22,7 +22,7 @@ export interface Tracer {
 
 export interface BusOptions {
   /**
-   * Whether the environment is read: EVBUS_REDIS_URL and others. A string is a prefix of further variables, such as
+   * Whether process.env is read: EVBUS_REDIS_URL and others. A string is a prefix of further variables, such as
    * "SHOP_". The program's settings take precedence. Default: only if there are none.
    */
   env?: boolean | string | undefined;
@@ -574,7 +574,10 @@ export class Bus<Events extends Untyped = Untyped> {
 /** The result of publishConfirmed() for an event that the setting publish.dedup has dropped. */
 export const DUPLICATE: -2;
 
-/** An in-process store for tests, with simulated outages and time. See evbus_memory(3). */
+/**
+ * An in-process store for tests, with simulated outages and time. See evbus_memory(3). Until it is closed, a bus of
+ * this thread that uses a real server causes a process warning with the code EVBUS_REAL_SERVER.
+ */
 export class TestStore {
   /** A new, empty store, or the one with this memory:// URL. */
   constructor(url?: string);

@@ -27,6 +27,7 @@ const { openBus } = require('./open.js');
 const { RawJson, sendEvent } = require('./outgoing.js');
 const { buses } = require('./owned.js');
 const { Waiters } = require('./room.js');
+const { realBuses } = require('./servers.js');
 const { Subscription } = require('./subscription.js');
 const { TestStore } = require('./testing.js');
 const { traceHandler, tracePublish } = require('./tracing.js');
@@ -133,6 +134,7 @@ class Bus {
     this.#tracer = tracer;
     this.#host = { bus: this, log, queueSize, inherits, isClosing: false };
     atExit.add(this.#exit);
+    if (opened.server !== undefined) realBuses.set(this, opened.server);
     if (logger !== undefined || !logsToStderr) this.#answers.logTo(log);
     if (
       settings &&
@@ -403,6 +405,7 @@ class Bus {
     const handle = this.#handle;
     this.#handle = null;
     atExit.delete(this.#exit);
+    realBuses.delete(this);
     await new Promise((resolve) => buses.release(handle, () => resolve(undefined)));
     this.#answers.free();
   }

@@ -1,7 +1,9 @@
 // open.js - opens a bus with settings from the program, the environment and a file.
 'use strict';
+const { loadEnvironment } = require('./environment.js');
 const { C, check, givenEntries, takeText, text, toValue } = require('./native.js');
 const { buses } = require('./owned.js');
+const { checkOpening, realServer } = require('./servers.js');
 
 /** @type {Record<string, number>} */
 const UNIT_MS = {
@@ -24,13 +26,16 @@ function openBus(settings, { env = !settings, file }) {
   const config = check(C.evbus_config_new());
   try {
     if (file !== undefined) check(C.evbus_config_load_file(config, text('file', file)));
-    if (env) check(C.evbus_config_load_env(config, env === true ? null : text('env', env)));
+    if (env) loadEnvironment(config, env === true ? null : text('env', env), settings);
     for (const [key, value] of givenEntries(settings))
       check(C.evbus_config_set(config, text('a setting', key), toValue(key, value)));
     const dump = takeText(C.evbus_config_dump(config));
     const isOn = (/** @type {string} */ key) => /^(yes|on|true|1)$/i.test(C.evbus_config_get(config, key));
+    const server = realServer((key) => C.evbus_config_get(config, key));
+    checkOpening(server);
     return {
       dump,
+      server,
       logsToStderr: isOn('log.stderr'),
       logsWarnings: !['none', 'error'].includes(C.evbus_config_get(config, 'log.level')),
       queueSize: /^queue\.size .*# default$/m.test(dump)

@@ -4,6 +4,7 @@ const { randomUUID } = require('node:crypto');
 const { promisify } = require('node:util');
 const { library } = require('./library.js');
 const { check, EvbusError, text, toMs } = require('./native.js');
+const { addStore, stores } = require('./servers.js');
 
 /** @typedef {import('./evbus.js').TestStore} Api */
 
@@ -21,6 +22,7 @@ class TestStore {
   constructor(url = `memory://${randomUUID()}`) {
     this.url = text('the URL', url);
     this.restore();
+    addStore(this);
   }
 
   /** @type {Api['advance']} */
@@ -56,6 +58,7 @@ class TestStore {
   }
 
   close() {
+    stores.delete(this);
     check(reset(this.url));
   }
 }
