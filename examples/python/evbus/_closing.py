@@ -105,6 +105,10 @@ async def aclose(bus: BusHandle, timeout: float) -> None:
         await handler.ended(GRACE)
 
 
+def open_buses() -> List[BusHandle]:
+    return [bus for bus in list(_open) if bus.value and bus.pid == os.getpid() and not bus.closing]
+
+
 def close_at_exit(bus: BusHandle) -> None:
     _open.add(bus)
     util = sys.modules.get("multiprocessing.util")

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any, Callable, Dict, Literal, Mapping, Optional, Union
 
+from . import _servers
 from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, api, error, lib
 from ._messages import in_python_terms
 
@@ -110,7 +111,11 @@ class Settings:
         lib.evbus_config_set(self._config, key, value)
 
     def open(self) -> BusHandle:
+        server = _servers.real_server(self.get)
+        if server and _servers.stores:
+            _servers.warn(server)  # first, so that nothing connects if warnings are errors
         bus: BusHandle = lib.evbus_open(self._config)
+        bus.server = server
         bus.pid = os.getpid()
         bus.close_timeout = seconds(self.get("close.timeout"))
         bus.publish_wait = seconds(self.get("publish.wait"))

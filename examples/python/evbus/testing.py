@@ -8,12 +8,14 @@ from contextlib import contextmanager
 from datetime import timedelta
 from typing import Iterator, Optional, Union
 
+from . import _closing, _servers
 from ._answer import this_thread
 from ._lib import Code, error
 from ._memory import memory
+from ._servers import RealServerWarning
 from ._tasks import running_loop
 
-__all__ = ["Store"]
+__all__ = ["RealServerWarning", "Store"]
 
 Seconds = Union[float, timedelta]
 
@@ -25,11 +27,17 @@ def _milliseconds(duration: Seconds) -> int:
 
 
 class Store:
-    """A new, empty in-process store, or the one with the given memory:// URL. Open buses with its `url`."""
+    """A new, empty in-process store, or the one with the given memory:// URL. Open buses with its `url`.
+
+    Until it is closed, a bus that uses a real server causes a RealServerWarning.
+    """
 
     def __init__(self, url: Optional[str] = None) -> None:
         self.url = url or f"memory://{uuid.uuid4().hex}"
+        for server in {bus.server for bus in _closing.open_buses() if bus.server}:
+            _servers.warn(server)
         memory.evbus_memory_set(self.url, _SERVES)
+        _servers.stores.add(self)
 
     def advance(self, seconds: Seconds) -> None:
         """Advance the time of all stores and buses of the process, and wait for the handlers that become due.
@@ -73,6 +81,7 @@ class Store:
 
     def close(self) -> None:
         """Free the store and its data. Close its buses first."""
+        _servers.stores.discard(self)
         memory.evbus_memory_reset(self.url)
 
     def __enter__(self) -> Store:

@@ -1,12 +1,16 @@
 """evbus.testing. These tests advance the clock of all buses, so they need a process of their own."""
 
 import asyncio
+import os
+import tempfile
 import time
 import unittest
+import warnings
 from datetime import timedelta
+from unittest import mock
 
 import evbus
-from evbus.testing import Store
+from evbus.testing import RealServerWarning, Store
 
 
 class Controls(unittest.TestCase):
@@ -86,6 +90,40 @@ class Controls(unittest.TestCase):
     def test_bad_arguments(self) -> None:
         self.assertRaisesRegex(evbus.Error, "memory://NAME", Store, "shop")
         self.assertRaisesRegex(evbus.Error, "negative", self.store.advance, -1)
+
+
+class RealServers(unittest.TestCase):
+    def setUp(self) -> None:
+        folder = tempfile.TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.socket = folder.name + "/absent"
+        self.url = f"unix://user:hunter2@{self.socket}"
+        filters = warnings.catch_warnings()
+        filters.__enter__()
+        self.addCleanup(filters.__exit__, None, None, None)
+        warnings.simplefilter("error", RealServerWarning)
+
+    def test_a_bus_from_import_time_is_reported_until_it_is_closed(self) -> None:
+        bus = evbus.Bus(self.url, log_level="none")
+        with bus, self.assertRaises(RealServerWarning) as caught:
+            Store()
+        self.assertIn(f"at {self.socket},", str(caught.exception))
+        self.assertNotIn("hunter2", str(caught.exception))
+        Store().close()
+
+    def test_a_new_bus_is_reported_until_the_store_is_closed(self) -> None:
+        store = Store()
+        with store:
+            self.assertRaises(RealServerWarning, evbus.Bus, self.url)
+            evbus.Bus("").close()
+            evbus.Bus(self.url, bus_mode="local-only").close()
+        evbus.Bus(self.url, log_level="none").close()
+
+    def test_the_url_overrides_the_server_of_the_environment(self) -> None:
+        with Store() as store, mock.patch.dict(os.environ, EVBUS_REDIS_URL=store.url, EVBUS_REDIS_PATH=self.socket):
+            with evbus.Bus(log_level="error") as bus:
+                store.idle()
+                self.assertEqual(bus.mode(), "hybrid")
 
 
 if __name__ == "__main__":
