@@ -5,6 +5,7 @@
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { SUBS_MOST = 256 };
 
@@ -78,18 +79,31 @@ evbus *server_bus(struct server *server, ...)
     return open_and_free(config);
 }
 
-evbus *bus_with(const char *key, ...)
+static evbus_config *with_pairs(evbus_config *config, const char *key, va_list args)
 {
-    evbus_config *config = patient_config();
-    va_list args;
     ck_assert_ptr_nonnull(config);
-    va_start(args, key);
     if (key) {
         if (evbus_config_set(config, key, va_arg(args, const char *)) != 0)
             ck_abort_msg("%s", evbus_last_error());
         set_pairs(config, args);
     }
+    return config;
+}
+
+/* Any redis.* setting, even a timeout, makes a bus connect, by default to 127.0.0.1:6379. */
+evbus *bus_with(const char *key, ...)
+{
+    va_list args;
+    va_start(args, key);
+    evbus_config *config = with_pairs(evbus_config_new(), key, args);
     va_end(args);
+    bool local = strcmp(evbus_config_get(config, "bus.mode"), "local-only") == 0;
+    evbus_config_free(config);
+    va_start(args, key);
+    config = with_pairs(patient_config(), key, args);
+    va_end(args);
+    if (local)
+        ck_assert_int_eq(evbus_config_set(config, "bus.mode", "local-only"), 0);
     return open_and_free(config);
 }
 
