@@ -504,13 +504,22 @@ static const struct value *memory_value(const evbus_config *config)
     return memory;
 }
 
-/* With memory://, the settings for reaching a real server keep their defaults. */
+/* With memory://, the settings that only a real server needs keep their defaults. */
 static bool is_void_in_memory(const evbus_config *config, enum evb_cfg id)
 {
-    bool needs_server = id == EVB_CFG_REDIS_HOST || id == EVB_CFG_REDIS_PORT ||
-                        (id >= EVB_CFG_SENTINEL_HOSTS && id <= EVB_CFG_CLUSTER_NODES);
-
-    return needs_server && memory_value(config);
+    switch (id) {
+    case EVB_CFG_REDIS_HOST:
+    case EVB_CFG_REDIS_PORT:
+    case EVB_CFG_REDIS_USERNAME:
+    case EVB_CFG_REDIS_PASSWORD:
+    case EVB_CFG_REDIS_PASSWORD_FILE:
+    case EVB_CFG_PUBLISH_REPLICAS:
+        return memory_value(config);
+    default:
+        return ((id >= EVB_CFG_SENTINEL_HOSTS && id <= EVB_CFG_CLUSTER_NODES) ||
+                (id >= EVB_CFG_TLS_ENABLED && id <= EVB_CFG_TLS_MIN_VERSION)) &&
+               memory_value(config);
+    }
 }
 
 /* The stored value of a setting, or for redis.path the memory:// URL that replaces it. */
@@ -587,7 +596,7 @@ static int64_t mode_resolve(const evbus_config *config)
 static bool user_is_doubtful(const evbus_config *config)
 {
     return config->values[EVB_CFG_REDIS_USERNAME].masked && !config->password_fn &&
-           !config->values[EVB_CFG_REDIS_PASSWORD].given &&
+           !memory_value(config) && !config->values[EVB_CFG_REDIS_PASSWORD].given &&
            !counts(config, EVB_CFG_REDIS_PASSWORD_FILE);
 }
 
@@ -667,7 +676,7 @@ bool evb_config_wants_redis(const evbus_config *config)
 evbus_password_fn evb_config_password_fn(const evbus_config *config, void **user)
 {
     *user = config->password_user;
-    return config->password_fn;
+    return memory_value(config) ? NULL : config->password_fn;
 }
 
 static bool url_asks(const evbus_config *config, unsigned what)
@@ -962,8 +971,6 @@ static int tls_check(const evbus_config *config)
     bool sentinels = evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0];
     bool cluster = evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0];
 
-    if (on && evb_url_is_memory(evb_config_text(config, EVB_CFG_REDIS_PATH)))
-        return evb_fail(EVBUS_EINVAL, "memory:// has no TLS: set tls.enabled=no");
     if (on && !sentinels && !cluster && evb_config_text(config, EVB_CFG_REDIS_PATH)[0])
         return evb_fail(EVBUS_EINVAL, "tls.enabled with redis.path: Redis has no TLS on a Unix "
                                       "socket; name a host, or set tls.enabled=no");
@@ -997,8 +1004,7 @@ static int port_check(const evbus_config *config)
     const struct value *host = &config->values[EVB_CFG_REDIS_HOST],
                        *port = &config->values[EVB_CFG_REDIS_PORT];
 
-    if (memory_value(config) || !host->implied.port || host->rank != port->rank ||
-        host->implied.port == port->number)
+    if (!host->implied.port || host->rank != port->rank || host->implied.port == port->number)
         return 0;
     return evb_fail(EVBUS_EINVAL,
                     "redis.host (%s) and redis.port (%s) name different ports, %d and %s: remove "
@@ -1079,8 +1085,9 @@ int evb_config_check(const evbus_config *config)
     if (rc != 0 || !evb_config_wants_redis(config))
         return rc;
     rc = outbox_check(config);
-    if (rc == 0)
-        rc = port_check(config);
+    if (rc != 0 || memory_value(config))
+        return rc;
+    rc = port_check(config);
     if (rc == 0)
         rc = sentinel_check(config);
     if (rc == 0)

@@ -152,6 +152,46 @@ START_TEST(url_overrides_a_server_and_the_log_says_so)
 }
 END_TEST
 
+static const char *const production[] = {
+    "tls.enabled=yes tls.ca.file=/absent tls.cert.file=/absent",
+    "tls.ca.dir=/absent",
+    "tls.enabled=yes tls.key.file=/absent",
+    "redis.username=app redis.password.file=/absent auth.plaintext=no",
+    "sentinel.password=secret",
+    "publish.replicas=1",
+};
+
+START_TEST(production_settings_have_no_effect)
+{
+    evbus *other = evbus_open_url(URL, production[_i]);
+    ck_assert_msg(other, "%s", evbus_last_error());
+    bus_publish(other, "order.paid", "{}");
+    ck_assert_msg(evbus_flush(other, 30000) == 0, "%s", evbus_last_error());
+    bus_end(other);
+}
+END_TEST
+
+static int no_password(char *password, size_t room, void *calls)
+{
+    (void)password, (void)room;
+    ++*(atomic_int *)calls;
+    return -1;
+}
+
+START_TEST(password_source_is_not_called)
+{
+    evbus_config *config = evbus_config_new();
+    ck_assert_int_eq(evbus_config_set(config, "redis.url", URL), 0);
+    ck_assert_int_eq(evbus_config_set_password_source(config, no_password, &handled), 0);
+    evbus *other = evbus_open(config);
+    evbus_config_free(config);
+    advance(0);
+    ck_assert_int_eq(evbus_mode(other), EVBUS_MODE_HYBRID);
+    ck_assert_int_eq(handled, 0);
+    bus_end(other);
+}
+END_TEST
+
 START_TEST(outbox_file_keeps_its_events_for_redis)
 {
     char file[200], absent[200];
@@ -288,8 +328,6 @@ START_TEST(bad_arguments_are_refused)
         ck_assert_ptr_null(strstr(evbus_last_error(), "secret"));
         ck_assert_int_eq(evbus_memory_reset(urls[i]), EVBUS_EINVAL);
     }
-    ck_assert_ptr_null(evbus_open_url(URL, "tls.enabled=yes"));
-    EXPECT_TEXT(evbus_last_error(), "memory:// has no TLS");
     ck_assert_int_eq(evbus_memory_set(NULL, EVBUS_TEST_AWAY), EVBUS_EINVAL);
     ck_assert_int_eq(evbus_memory_set(URL, 3), EVBUS_EINVAL);
     ck_assert_int_eq(evbus_memory_delay(URL, INT64_MAX), EVBUS_EINVAL);
@@ -311,6 +349,9 @@ int main(int argc, char **argv)
     tcase_add_test(tests, lost_and_late_replies_disconnect);
     tcase_add_test(tests, log_and_health_say_that_nothing_persists);
     tcase_add_test(tests, url_overrides_a_server_and_the_log_says_so);
+    tcase_add_loop_test(tests, production_settings_have_no_effect, 0,
+                        sizeof production / sizeof production[0]);
+    tcase_add_test(tests, password_source_is_not_called);
     tcase_add_test(tests, outbox_file_keeps_its_events_for_redis);
     tcase_add_test(tests, nothing_listens);
     tcase_add_test(tests, forked_child_gets_an_empty_store_and_a_warning);
