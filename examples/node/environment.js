@@ -4,11 +4,15 @@
 const { library } = require('./library.js');
 const { C, check, givenEntries } = require('./native.js');
 
-/** Undefined with libevbus 0.4. */
-const loadVars =
-  library.func('int evbus_version_number(void)')() >= 0x000500
-    ? library.func('int evbus_config_load_vars(void *config, const char *prefix, const char **vars)')
-    : undefined;
+function declareLoadVars() {
+  try {
+    return library.func('int evbus_config_load_vars(void *config, const char *prefix, const char **vars)');
+  } catch {
+    return undefined; // libevbus 0.4
+  }
+}
+
+const loadVars = declareLoadVars();
 
 const SERVER_SETTINGS = ['redis.url', 'redis.host', 'redis.path', 'sentinel.hosts', 'cluster.nodes'];
 
