@@ -19,7 +19,8 @@ ROLES = {
 }
 CONNECTIONS = ("sqlite", "postgres")
 USERS = ("user", "sqlite cursor")
-DRIVER_PACKAGES = ("sqlite3", "psycopg2", "psycopg", "psycopg_c", "psycopg_binary")
+# The finalizers in these modules only release what their own object holds.
+DRIVER_MODULES = ("sqlite3.", "psycopg2.", "psycopg.", "psycopg_c.", "psycopg_binary.", "django.db.")
 PQTRANS_IDLE = 0
 
 
@@ -30,19 +31,19 @@ class Traits(NamedTuple):
     has_finalizer: bool = False
 
 
-def _package(kind: type) -> str:
-    return str(getattr(kind, "__module__", "")).partition(".")[0]
+def _module(kind: type) -> str:
+    return f"{getattr(kind, '__module__', '')}."
 
 
 @functools.lru_cache(maxsize=512)
 def _examine(kind: type) -> Traits:
-    roles = ((ROLES.get((_package(base), base.__name__)), base) for base in reversed(kind.__mro__))
+    roles = ((ROLES.get((_module(base).partition(".")[0], base.__name__)), base) for base in reversed(kind.__mro__))
     role, known = next((pair for pair in roles if pair[0]), (None, None))
     return Traits(
         role,
         known,
         any("close" in vars(base) for base in kind.__mro__),
-        any("__del__" in vars(base) and _package(base) not in DRIVER_PACKAGES for base in kind.__mro__),
+        any("__del__" in vars(base) and not _module(base).startswith(DRIVER_MODULES) for base in kind.__mro__),
     )
 
 
