@@ -9,12 +9,12 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/platform.h"
+#include "config/config_value.h"
 #include "config/encoding.h"
 #include "config/hosts.h"
 #include "config/mistakes.h"
 #include "config/option.h"
 #include "config/url.h"
-#include "event/match.h"
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -79,32 +79,6 @@ static const struct {
 };
 
 static const enum evb_cfg ignored[] = {EVB_CFG_REDIS_POOL_SIZE, EVB_CFG_REDIS_MAX_RETRIES};
-
-struct value {
-    char *text;     /* owned; as it was given, or the choice's name */
-    char *origin;   /* owned; NULL: default */
-    int64_t number; /* the default's too */
-    int rank;       /* 2 * layer, + 1 when named by its own key and not by redis.url */
-    int file;       /* the number of the settings file that it is from; 0: another source */
-    bool given;     /* false with a rank: a redis.url left it out, or it was given empty */
-    bool masked;    /* may be a password: never shown */
-    struct implied {
-        int port; /* redis.host was "host:port"; 0: it was not */
-        char port_text[8];
-        bool tls;      /* redis.url asks for TLS */
-        unsigned asks; /* redis.url: EVB_URL_* */
-    } implied;
-};
-
-struct evbus_config {
-    struct value values[EVB_CFG_COUNT];
-    char *channels, *claims; /* owned; channel.prefix and claim.prefix when they are not given */
-    char *warnings[EVB_WARNING_COUNT]; /* owned; NULL: none */
-    struct evb_mistake *mistakes;      /* owned: for EVB_WARNING_SET and EVB_WARNING_FILE */
-    int files;                         /* how many settings files were loaded */
-    evbus_password_fn password_fn;     /* NULL: the settings have the password */
-    void *password_user;               /* borrowed: its argument */
-};
 
 static int64_t default_number(enum evb_cfg id)
 {
@@ -504,6 +478,11 @@ static const struct value *memory_value(const evbus_config *config)
     return memory;
 }
 
+bool evb_config_uses_memory(const evbus_config *config)
+{
+    return memory_value(config) != NULL;
+}
+
 /* With memory://, the settings that only a real server needs keep their defaults. */
 static bool is_void_in_memory(const evbus_config *config, enum evb_cfg id)
 {
@@ -834,8 +813,7 @@ int evbus_config_set_password_source(evbus_config *config, evbus_password_fn fn,
     return 0;
 }
 
-/* "default", "set". */
-static const char *config_origin(const evbus_config *config, enum evb_cfg id)
+const char *evb_config_origin(const evbus_config *config, enum evb_cfg id)
 {
     const struct value *host = host_with_port(config, id);
     const char *origin = host ? host->origin : value_of(config, id)->origin;
@@ -940,7 +918,7 @@ char *evbus_config_dump(const evbus_config *config)
         char *value = dump_value(evbus_config_get(config, key));
 
         evb_buf_printf(&out, "%-22s = %-24s  # ", key, value ? value : "");
-        for (const char *p = config_origin(config, (enum evb_cfg)i); *p; p++)
+        for (const char *p = evb_config_origin(config, (enum evb_cfg)i); *p; p++)
             evb_buf_char(&out, (unsigned char)*p < 0x20 ? '?' : *p);
         evb_buf_char(&out, '\n');
         out.failed |= !value;
@@ -959,138 +937,4 @@ char *evbus_config_dump(const evbus_config *config)
     if (!text)
         evb_fail_memory();
     return text;
-}
-
-/* ---- do the settings fit together? ---- */
-
-/* Nobody may believe in TLS that is not there. */
-static int tls_check(const evbus_config *config)
-{
-    bool on = evb_config_number(config, EVB_CFG_TLS_ENABLED);
-    bool said = evb_config_is_set(config, EVB_CFG_TLS_ENABLED);
-    bool sentinels = evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0];
-    bool cluster = evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0];
-
-    if (on && !sentinels && !cluster && evb_config_text(config, EVB_CFG_REDIS_PATH)[0])
-        return evb_fail(EVBUS_EINVAL, "tls.enabled with redis.path: Redis has no TLS on a Unix "
-                                      "socket; name a host, or set tls.enabled=no");
-    if (!on && config->values[EVB_CFG_REDIS_URL].implied.tls &&
-        config_layer(config, EVB_CFG_TLS_ENABLED) == config_layer(config, EVB_CFG_REDIS_URL))
-        return evb_fail(EVBUS_EINVAL,
-                        "redis.url says rediss:// and tls.enabled says no (%s): drop one of them",
-                        config_origin(config, EVB_CFG_TLS_ENABLED));
-    if (sentinels && evb_config_number(config, EVB_CFG_SENTINEL_TLS) == EVB_SENTINEL_TLS_YES)
-        said = true; /* the others are for the Sentinels */
-    if (!said && url_asks(config, EVB_URL_VERIFY | EVB_URL_NO_VERIFY))
-        return evb_fail(EVBUS_EINVAL,
-                        "redis.url (%s) has a parameter about certificates, but TLS is off: use "
-                        "rediss://, or set tls.enabled=no if that is intended",
-                        config_origin(config, EVB_CFG_REDIS_URL));
-    for (int i = EVB_CFG_TLS_ENABLED + 1; i <= EVB_CFG_TLS_MIN_VERSION && !said; i++)
-        if (evb_config_is_set(config, (enum evb_cfg)i))
-            return evb_fail(
-                EVBUS_EINVAL,
-                "%s is set (%s), but TLS is off: set tls.enabled=yes (or no, if that is intended)",
-                evbus_config_key(i), config_origin(config, (enum evb_cfg)i));
-    if (!evb_config_text(config, EVB_CFG_TLS_CERT_FILE)[0] &&
-        evb_config_text(config, EVB_CFG_TLS_KEY_FILE)[0])
-        return evb_fail(EVBUS_EINVAL, "tls.key.file without tls.cert.file: the certificate that "
-                                      "the key belongs to is missing");
-    return 0;
-}
-
-static int port_check(const evbus_config *config)
-{
-    const struct value *host = &config->values[EVB_CFG_REDIS_HOST],
-                       *port = &config->values[EVB_CFG_REDIS_PORT];
-
-    if (!host->implied.port || host->rank != port->rank || host->implied.port == port->number)
-        return 0;
-    return evb_fail(EVBUS_EINVAL,
-                    "redis.host (%s) and redis.port (%s) name different ports, %d and %s: remove "
-                    "one of them",
-                    host->origin, port->origin, host->implied.port, port->text);
-}
-
-/* A setting of the Sentinels, and nothing that says where they are. */
-static int sentinel_check(const evbus_config *config)
-{
-    for (int i = EVB_CFG_SENTINEL_HOSTS + 1; i <= EVB_CFG_SENTINEL_TLS; i++)
-        if (counts(config, (enum evb_cfg)i) && !config->values[EVB_CFG_SENTINEL_HOSTS].rank)
-            return evb_fail(EVBUS_EINVAL,
-                            "%s is set (%s), but sentinel.hosts is not: name the Sentinels there",
-                            evbus_config_key(i), config_origin(config, (enum evb_cfg)i));
-    return 0;
-}
-
-/* The tag in { } that divides the keys among the masters is the library's own. */
-static int cluster_check(const evbus_config *config)
-{
-    static const enum evb_cfg prefixes[] = {EVB_CFG_KEY_PREFIX, EVB_CFG_CHANNEL_PREFIX,
-                                            EVB_CFG_CLAIM_PREFIX};
-
-    if (!evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0])
-        return 0;
-    if (evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0])
-        return evb_fail(EVBUS_EINVAL, "cluster.nodes and sentinel.hosts are both set: a Redis "
-                                      "Cluster has no Sentinels");
-    if (evb_config_number(config, EVB_CFG_REDIS_DB))
-        return evb_fail(EVBUS_EINVAL, "redis.db is set (%s): a Redis Cluster has only database 0",
-                        config_origin(config, EVB_CFG_REDIS_DB));
-    for (size_t i = 0; i < EVB_COUNT(prefixes); i++)
-        if (strpbrk(evb_config_text(config, prefixes[i]), "{}"))
-            return evb_fail(
-                EVBUS_EINVAL,
-                "%s has a brace: with cluster.nodes the library appends its own hash tag {...}",
-                evbus_config_key(prefixes[i]));
-    return 0;
-}
-
-static int exclude_check(const evbus_config *config)
-{
-    char why[300];
-
-    if (evb_patterns_check(evb_config_text(config, EVB_CFG_HISTORY_EXCLUDE)) == 0)
-        return 0;
-    snprintf(why, sizeof why, "%s", evbus_last_error());
-    return evb_fail(EVBUS_EINVAL, "history.exclude (%s): %s",
-                    config_origin(config, EVB_CFG_HISTORY_EXCLUDE), why);
-}
-
-/* In Redis such names are the library's: of entries that no member has in hand. */
-static int consumer_check(const evbus_config *config)
-{
-    if (evb_config_text(config, EVB_CFG_GROUP_CONSUMER)[0] != '(')
-        return 0;
-    return evb_fail(EVBUS_EINVAL, "group.consumer (%s): a name cannot begin with \"(\"",
-                    config_origin(config, EVB_CFG_GROUP_CONSUMER));
-}
-
-static int outbox_check(const evbus_config *config)
-{
-    if (!evb_config_text(config, EVB_CFG_OUTBOX_FILE)[0] ||
-        evb_config_number(config, EVB_CFG_OUTBOX_FULL) != EVB_FULL_OFF)
-        return 0;
-    return evb_fail(
-        EVBUS_EINVAL,
-        "outbox.full=off (%s) disables the buffering that outbox.file persists: remove one of them",
-        config_origin(config, EVB_CFG_OUTBOX_FULL));
-}
-
-int evb_config_check(const evbus_config *config)
-{
-    int rc = exclude_check(config);
-    if (rc == 0)
-        rc = consumer_check(config);
-    if (rc != 0 || !evb_config_wants_redis(config))
-        return rc;
-    rc = outbox_check(config);
-    if (rc != 0 || memory_value(config))
-        return rc;
-    rc = port_check(config);
-    if (rc == 0)
-        rc = sentinel_check(config);
-    if (rc == 0)
-        rc = cluster_check(config);
-    return rc == 0 ? tls_check(config) : rc;
 }

@@ -1,0 +1,141 @@
+/* config_check.c - checks that the settings fit together. Called when a bus is opened. */
+#include "base/err.h"
+#include "base/list.h"
+#include "config/config_value.h"
+#include "config/url.h"
+#include "event/match.h"
+#include <stdio.h>
+#include <string.h>
+
+/* Nobody may believe in TLS that is not there. */
+static int tls_check(const evbus_config *config)
+{
+    const struct value *url = &config->values[EVB_CFG_REDIS_URL];
+    bool on = evb_config_number(config, EVB_CFG_TLS_ENABLED);
+    bool said = evb_config_is_set(config, EVB_CFG_TLS_ENABLED);
+    bool sentinels = evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0];
+    bool cluster = evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0];
+
+    if (on && !sentinels && !cluster && evb_config_text(config, EVB_CFG_REDIS_PATH)[0])
+        return evb_fail(EVBUS_EINVAL, "tls.enabled with redis.path: Redis has no TLS on a Unix "
+                                      "socket; name a host, or set tls.enabled=no");
+    if (!on && url->implied.tls && config->values[EVB_CFG_TLS_ENABLED].rank / 2 == url->rank / 2)
+        return evb_fail(EVBUS_EINVAL,
+                        "redis.url says rediss:// and tls.enabled says no (%s): drop one of them",
+                        evb_config_origin(config, EVB_CFG_TLS_ENABLED));
+    if (sentinels && evb_config_number(config, EVB_CFG_SENTINEL_TLS) == EVB_SENTINEL_TLS_YES)
+        said = true; /* the others are for the Sentinels */
+    if (!said && url->implied.asks & (EVB_URL_VERIFY | EVB_URL_NO_VERIFY))
+        return evb_fail(EVBUS_EINVAL,
+                        "redis.url (%s) has a parameter about certificates, but TLS is off: use "
+                        "rediss://, or set tls.enabled=no if that is intended",
+                        evb_config_origin(config, EVB_CFG_REDIS_URL));
+    for (int i = EVB_CFG_TLS_ENABLED + 1; i <= EVB_CFG_TLS_MIN_VERSION && !said; i++)
+        if (evb_config_is_set(config, (enum evb_cfg)i))
+            return evb_fail(
+                EVBUS_EINVAL,
+                "%s is set (%s), but TLS is off: set tls.enabled=yes (or no, if that is intended)",
+                evbus_config_key(i), evb_config_origin(config, (enum evb_cfg)i));
+    if (!evb_config_text(config, EVB_CFG_TLS_CERT_FILE)[0] &&
+        evb_config_text(config, EVB_CFG_TLS_KEY_FILE)[0])
+        return evb_fail(EVBUS_EINVAL, "tls.key.file without tls.cert.file: the certificate that "
+                                      "the key belongs to is missing");
+    return 0;
+}
+
+static int port_check(const evbus_config *config)
+{
+    const struct value *host = &config->values[EVB_CFG_REDIS_HOST],
+                       *port = &config->values[EVB_CFG_REDIS_PORT];
+
+    if (!host->implied.port || host->rank != port->rank || host->implied.port == port->number)
+        return 0;
+    return evb_fail(EVBUS_EINVAL,
+                    "redis.host (%s) and redis.port (%s) name different ports, %d and %s: remove "
+                    "one of them",
+                    host->origin, port->origin, host->implied.port, port->text);
+}
+
+/* A setting of the Sentinels, and nothing that says where they are. */
+static int sentinel_check(const evbus_config *config)
+{
+    for (int i = EVB_CFG_SENTINEL_HOSTS + 1; i <= EVB_CFG_SENTINEL_TLS; i++)
+        if (evb_config_is_set(config, (enum evb_cfg)i) &&
+            !config->values[EVB_CFG_SENTINEL_HOSTS].rank)
+            return evb_fail(EVBUS_EINVAL,
+                            "%s is set (%s), but sentinel.hosts is not: name the Sentinels there",
+                            evbus_config_key(i), evb_config_origin(config, (enum evb_cfg)i));
+    return 0;
+}
+
+/* The tag in { } that divides the keys among the masters is the library's own. */
+static int cluster_check(const evbus_config *config)
+{
+    static const enum evb_cfg prefixes[] = {EVB_CFG_KEY_PREFIX, EVB_CFG_CHANNEL_PREFIX,
+                                            EVB_CFG_CLAIM_PREFIX};
+
+    if (!evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0])
+        return 0;
+    if (evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0])
+        return evb_fail(EVBUS_EINVAL, "cluster.nodes and sentinel.hosts are both set: a Redis "
+                                      "Cluster has no Sentinels");
+    if (evb_config_number(config, EVB_CFG_REDIS_DB))
+        return evb_fail(EVBUS_EINVAL, "redis.db is set (%s): a Redis Cluster has only database 0",
+                        evb_config_origin(config, EVB_CFG_REDIS_DB));
+    for (size_t i = 0; i < EVB_COUNT(prefixes); i++)
+        if (strpbrk(evb_config_text(config, prefixes[i]), "{}"))
+            return evb_fail(
+                EVBUS_EINVAL,
+                "%s has a brace: with cluster.nodes the library appends its own hash tag {...}",
+                evbus_config_key(prefixes[i]));
+    return 0;
+}
+
+static int exclude_check(const evbus_config *config)
+{
+    char why[300];
+
+    if (evb_patterns_check(evb_config_text(config, EVB_CFG_HISTORY_EXCLUDE)) == 0)
+        return 0;
+    snprintf(why, sizeof why, "%s", evbus_last_error());
+    return evb_fail(EVBUS_EINVAL, "history.exclude (%s): %s",
+                    evb_config_origin(config, EVB_CFG_HISTORY_EXCLUDE), why);
+}
+
+/* In Redis such names are the library's: of entries that no member has in hand. */
+static int consumer_check(const evbus_config *config)
+{
+    if (evb_config_text(config, EVB_CFG_GROUP_CONSUMER)[0] != '(')
+        return 0;
+    return evb_fail(EVBUS_EINVAL, "group.consumer (%s): a name cannot begin with \"(\"",
+                    evb_config_origin(config, EVB_CFG_GROUP_CONSUMER));
+}
+
+static int outbox_check(const evbus_config *config)
+{
+    if (!evb_config_text(config, EVB_CFG_OUTBOX_FILE)[0] ||
+        evb_config_number(config, EVB_CFG_OUTBOX_FULL) != EVB_FULL_OFF)
+        return 0;
+    return evb_fail(
+        EVBUS_EINVAL,
+        "outbox.full=off (%s) disables the buffering that outbox.file persists: remove one of them",
+        evb_config_origin(config, EVB_CFG_OUTBOX_FULL));
+}
+
+int evb_config_check(const evbus_config *config)
+{
+    int rc = exclude_check(config);
+    if (rc == 0)
+        rc = consumer_check(config);
+    if (rc != 0 || !evb_config_wants_redis(config))
+        return rc;
+    rc = outbox_check(config);
+    if (rc != 0 || evb_config_uses_memory(config))
+        return rc;
+    rc = port_check(config);
+    if (rc == 0)
+        rc = sentinel_check(config);
+    if (rc == 0)
+        rc = cluster_check(config);
+    return rc == 0 ? tls_check(config) : rc;
+}

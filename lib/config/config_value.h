@@ -1,0 +1,36 @@
+/* config_value.h - how settings are stored. Private to config.c and config_check.c. */
+#ifndef EVB_CONFIG_VALUE_H
+#define EVB_CONFIG_VALUE_H
+#include "config/config.h"
+
+struct value {
+    char *text;     /* owned; as it was given, or the choice's name */
+    char *origin;   /* owned; NULL: default */
+    int64_t number; /* the default's too */
+    int rank;       /* 2 * layer, + 1 when named by its own key and not by redis.url */
+    int file;       /* the number of the settings file that it is from; 0: another source */
+    bool given;     /* false with a rank: a redis.url left it out, or it was given empty */
+    bool masked;    /* may be a password: never shown */
+    struct implied {
+        int port; /* redis.host was "host:port"; 0: it was not */
+        char port_text[8];
+        bool tls;      /* redis.url asks for TLS */
+        unsigned asks; /* redis.url: EVB_URL_* */
+    } implied;
+};
+
+struct evbus_config {
+    struct value values[EVB_CFG_COUNT];
+    char *channels, *claims; /* owned; channel.prefix and claim.prefix when they are not given */
+    char *warnings[EVB_WARNING_COUNT]; /* owned; NULL: none */
+    struct evb_mistake *mistakes;      /* owned: for EVB_WARNING_SET and EVB_WARNING_FILE */
+    int files;                         /* how many settings files were loaded */
+    evbus_password_fn password_fn;     /* NULL: the settings have the password */
+    void *password_user;               /* borrowed: its argument */
+};
+
+/* Where the value is from: a variable, "file:3", "set" or "default". The text is the config's. */
+const char *evb_config_origin(const evbus_config *config, enum evb_cfg id);
+bool evb_config_uses_memory(const evbus_config *config); /* memory:// is in effect */
+
+#endif
