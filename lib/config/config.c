@@ -9,17 +9,19 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/platform.h"
+#include "config/config_value.h"
 #include "config/encoding.h"
 #include "config/hosts.h"
 #include "config/mistakes.h"
 #include "config/option.h"
 #include "config/url.h"
-#include "event/match.h"
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #define MASK "****"
+
+enum { WARNING_MAX = 700 }; /* a warning that lists settings stops growing at this length */
 
 struct row {
     struct evb_option option; /* its `out` is not used */
@@ -78,30 +80,6 @@ static const struct {
 
 static const enum evb_cfg ignored[] = {EVB_CFG_REDIS_POOL_SIZE, EVB_CFG_REDIS_MAX_RETRIES};
 
-struct value {
-    char *text;     /* owned; as it was given, or the choice's name */
-    char *origin;   /* owned; NULL: default */
-    int64_t number; /* the default's too */
-    int rank;       /* 2 * layer, + 1 when named by its own key and not by redis.url */
-    bool given;     /* false with a rank: a redis.url left it out, or it was given empty */
-    bool masked;    /* may be a password: never shown */
-    struct implied {
-        int port; /* redis.host was "host:port"; 0: it was not */
-        char port_text[8];
-        bool tls;      /* redis.url asks for TLS */
-        unsigned asks; /* redis.url: EVB_URL_* */
-    } implied;
-};
-
-struct evbus_config {
-    struct value values[EVB_CFG_COUNT];
-    char *channels, *claims; /* owned; channel.prefix and claim.prefix when they are not given */
-    char *warnings[EVB_WARNING_COUNT]; /* owned; NULL: none */
-    struct evb_mistake *mistakes;      /* owned: for EVB_WARNING_SET and EVB_WARNING_FILE */
-    evbus_password_fn password_fn;     /* NULL: the settings have the password */
-    void *password_user;               /* borrowed: its argument */
-};
-
 static int64_t default_number(enum evb_cfg id)
 {
     int64_t n = 0;
@@ -150,6 +128,7 @@ static int value_store(evbus_config *config, enum evb_cfg id, int rank, const ch
     struct value *value = &config->values[id];
     struct value next = {.number = text ? number : default_number(id),
                          .rank = rank,
+                         .file = rank / 2 == EVB_LAYER_FILE ? config->files : 0,
                          .given = text != NULL,
                          .origin = evb_strdup(origin)};
 
@@ -348,19 +327,73 @@ static bool is_address(enum evb_cfg id)
            id == EVB_CFG_REDIS_DB || id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES;
 }
 
+static bool names_server(enum evb_cfg id)
+{
+    return id == EVB_CFG_REDIS_URL || id == EVB_CFG_REDIS_HOST || id == EVB_CFG_REDIS_PATH ||
+           id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES;
+}
+
+/* Adds a setting and its origin to a warning's list. Never the value: it may contain a password. */
+static int warning_add(evbus_config *draft, enum evb_cfg_warning which, const char *head,
+                       enum evb_cfg id, const char *origin)
+{
+    const char *old = draft->warnings[which];
+    char entry[300];
+    struct evb_buf buf;
+
+    snprintf(entry, sizeof entry, "%s (%s)", keys[id], origin);
+    for (char *p = entry; *p; p++)
+        if ((unsigned char)*p < 0x20)
+            *p = '?';
+    if (old && (strstr(old, entry) || strlen(old) > WARNING_MAX))
+        return 0;
+    evb_buf_init(&buf);
+    evb_buf_printf(&buf, "%s%s %s", old ? old : head, old ? "," : ":", entry);
+    char *text = evb_buf_take(&buf);
+    if (!text)
+        return evb_fail_memory();
+    evb_config_warn(draft, which, text);
+    return 0;
+}
+
+/* Overridden values are not stored, so both warnings are prepared here, and evb_config_warning()
+ * picks the one that applies. memory:// in a file is a default that a deployment may override. */
+static int address_note(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
+                        const char *text)
+{
+    if (!names_server(id) || !*text)
+        return 0;
+    if (!evb_url_is_memory(text))
+        return warning_add(draft, EVB_WARNING_MEMORY,
+                           "memory:// is in effect, so these settings are ignored", id,
+                           source->origin);
+    if (source->layer == EVB_LAYER_FILE || source->layer == EVB_LAYER_CODE)
+        return 0;
+    return warning_add(draft, EVB_WARNING_SERVER,
+                       "a source of higher precedence selects a real server, so memory:// is "
+                       "ignored",
+                       id, source->origin);
+}
+
 int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
                       const char *text)
 {
-    int rank = (int)source->layer * 2 + (id != EVB_CFG_REDIS_URL);
+    int rank = (int)source->layer * 2 + (id != EVB_CFG_REDIS_URL), error = 0;
+    char *bare = NULL;
 
-    if (draft->values[id].rank > rank)
-        return 0;
-    if (!is_address(id))
-        return assign(draft, id, source, rank, text);
-    char *bare = evb_unwrap(text);
-    int error = bare ? assign(draft, id, source, rank, bare) : evb_fail_memory();
+    if (is_address(id) && !(text = bare = evb_unwrap(text)))
+        return evb_fail_memory();
+    if (draft->values[id].rank <= rank)
+        error = assign(draft, id, source, rank, text);
+    if (!error)
+        error = address_note(draft, id, source, text);
     evb_wipe_free(bare);
     return error;
+}
+
+void evb_config_next_file(evbus_config *draft)
+{
+    draft->files++;
 }
 
 int evb_config_find(const char *label, const char *key)
@@ -422,6 +455,60 @@ static bool is_fallback(const evbus_config *config, enum evb_cfg id)
     return config->values[id].rank / 2 == EVB_LAYER_FALLBACK;
 }
 
+static bool has_stronger_source(const struct value *value, const struct value *other)
+{
+    return value->rank / 2 != other->rank / 2 ? value->rank > other->rank
+                                              : value->file > other->file;
+}
+
+/* The value of redis.path or redis.url that selects memory://. NULL: there is none, or a stronger
+ * source names a server. A server from the same source loses, so that a test cannot reach it. */
+static const struct value *memory_value(const evbus_config *config)
+{
+    const struct value *path = &config->values[EVB_CFG_REDIS_PATH];
+    const struct value *memory =
+        evb_url_is_memory(path->text) ? path : &config->values[EVB_CFG_REDIS_URL];
+
+    if (!evb_url_is_memory(memory->text) || has_stronger_source(path, memory))
+        return NULL;
+    for (int i = EVB_CFG_REDIS_HOST; i <= EVB_CFG_CLUSTER_NODES; i++)
+        if (names_server((enum evb_cfg)i) && config->values[i].given &&
+            has_stronger_source(&config->values[i], memory))
+            return NULL;
+    return memory;
+}
+
+bool evb_config_uses_memory(const evbus_config *config)
+{
+    return memory_value(config) != NULL;
+}
+
+/* With memory://, the settings that only a real server needs keep their defaults. */
+static bool is_void_in_memory(const evbus_config *config, enum evb_cfg id)
+{
+    switch (id) {
+    case EVB_CFG_REDIS_HOST:
+    case EVB_CFG_REDIS_PORT:
+    case EVB_CFG_REDIS_USERNAME:
+    case EVB_CFG_REDIS_PASSWORD:
+    case EVB_CFG_REDIS_PASSWORD_FILE:
+    case EVB_CFG_PUBLISH_REPLICAS:
+        return memory_value(config);
+    default:
+        return ((id >= EVB_CFG_SENTINEL_HOSTS && id <= EVB_CFG_CLUSTER_NODES) ||
+                (id >= EVB_CFG_TLS_ENABLED && id <= EVB_CFG_TLS_MIN_VERSION)) &&
+               memory_value(config);
+    }
+}
+
+/* The stored value of a setting, or for redis.path the memory:// URL that replaces it. */
+static const struct value *value_of(const evbus_config *config, enum evb_cfg id)
+{
+    const struct value *memory = id == EVB_CFG_REDIS_PATH ? memory_value(config) : NULL;
+
+    return memory ? memory : &config->values[id];
+}
+
 static bool counts(const evbus_config *config, enum evb_cfg id);
 
 /* A fallback must not change or contradict a server that another source describes. */
@@ -438,6 +525,10 @@ static bool is_unused_fallback(const evbus_config *config, enum evb_cfg id)
 
 static bool counts(const evbus_config *config, enum evb_cfg id)
 {
+    if (id == EVB_CFG_REDIS_PATH && memory_value(config))
+        return true;
+    if (is_void_in_memory(config, id))
+        return false;
     for (size_t i = 0; i < EVB_COUNT(rivals); i++) {
         const struct value *other = &config->values[rivals[i].other];
         if (rivals[i].id == id && other->given && other->rank > config->values[id].rank)
@@ -451,7 +542,8 @@ static const struct value *host_with_port(const evbus_config *config, enum evb_c
 {
     const struct value *host = &config->values[EVB_CFG_REDIS_HOST];
 
-    return id == EVB_CFG_REDIS_PORT && host->implied.port && host->rank > config->values[id].rank
+    return id == EVB_CFG_REDIS_PORT && host->implied.port && host->rank > config->values[id].rank &&
+                   !memory_value(config)
                ? host
                : NULL;
 }
@@ -483,7 +575,7 @@ static int64_t mode_resolve(const evbus_config *config)
 static bool user_is_doubtful(const evbus_config *config)
 {
     return config->values[EVB_CFG_REDIS_USERNAME].masked && !config->password_fn &&
-           !config->values[EVB_CFG_REDIS_PASSWORD].given &&
+           !memory_value(config) && !config->values[EVB_CFG_REDIS_PASSWORD].given &&
            !counts(config, EVB_CFG_REDIS_PASSWORD_FILE);
 }
 
@@ -527,7 +619,7 @@ const char *evb_config_text(const evbus_config *config, enum evb_cfg id)
     if (host_with_port(config, id))
         return host_with_port(config, id)->implied.port_text;
     if (counts(config, id))
-        return config->values[id].text;
+        return value_of(config, id)->text;
     if (id == EVB_CFG_BUS_NAME)
         return *evb_platform_program_name() ? evb_platform_program_name() : "evbus";
     const char *by_format = format_default(config, id);
@@ -545,7 +637,7 @@ int64_t evb_config_number(const evbus_config *config, enum evb_cfg id)
 {
     if (host_with_port(config, id))
         return host_with_port(config, id)->implied.port;
-    if (is_unused_fallback(config, id))
+    if (is_unused_fallback(config, id) || is_void_in_memory(config, id))
         return default_number(id);
     return id == EVB_CFG_BUS_MODE ? mode_resolve(config) : config->values[id].number;
 }
@@ -563,7 +655,7 @@ bool evb_config_wants_redis(const evbus_config *config)
 evbus_password_fn evb_config_password_fn(const evbus_config *config, void **user)
 {
     *user = config->password_user;
-    return config->password_fn;
+    return memory_value(config) ? NULL : config->password_fn;
 }
 
 static bool url_asks(const evbus_config *config, unsigned what)
@@ -586,7 +678,8 @@ static const char *master_warning(const evbus_config *config)
     bool hosts = is_fallback(config, EVB_CFG_SENTINEL_HOSTS)
                      ? counts(config, EVB_CFG_SENTINEL_HOSTS)
                      : config->values[EVB_CFG_SENTINEL_HOSTS].given;
-    if (hosts || !config->values[EVB_CFG_SENTINEL_MASTER].given || evb_config_is_local(config))
+    if (hosts || !config->values[EVB_CFG_SENTINEL_MASTER].given || evb_config_is_local(config) ||
+        memory_value(config))
         return NULL;
     return "sentinel.master is set, but no Sentinel is used, so the bus cannot follow a failover: "
            "set sentinel.hosts (REDIS_SENTINELS)";
@@ -602,6 +695,10 @@ const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning 
         return verify_warning(config);
     if (which == EVB_WARNING_MASTER)
         return master_warning(config);
+    if (which == EVB_WARNING_MEMORY || which == EVB_WARNING_SERVER) {
+        bool applies = which == (memory_value(config) ? EVB_WARNING_MEMORY : EVB_WARNING_SERVER);
+        return applies && evb_config_wants_redis(config) ? config->warnings[which] : NULL;
+    }
     if (which == EVB_WARNING_SET || which == EVB_WARNING_FILE)
         return evb_mistakes_first(config->mistakes, (int)which);
     if (which != EVB_WARNING_SHARED)
@@ -626,6 +723,7 @@ struct evb_mistake **evb_config_mistakes(evbus_config *config)
 /* False: no memory. */
 static bool copy_into(evbus_config *copy, const evbus_config *config)
 {
+    copy->files = config->files;
     copy->password_fn = config->password_fn;
     copy->password_user = config->password_user;
     if (!evb_mistakes_copy(&copy->mistakes, config->mistakes))
@@ -639,6 +737,7 @@ static bool copy_into(evbus_config *copy, const evbus_config *config)
         if (from->rank &&
             value_store(copy, (enum evb_cfg)i, from->rank, from->origin, from->text, from->number))
             return false;
+        copy->values[i].file = from->file;
         copy->values[i].masked = from->masked;
         copy->values[i].implied = from->implied;
     }
@@ -714,12 +813,13 @@ int evbus_config_set_password_source(evbus_config *config, evbus_password_fn fn,
     return 0;
 }
 
-/* "default", "set". */
-static const char *config_origin(const evbus_config *config, enum evb_cfg id)
+const char *evb_config_origin(const evbus_config *config, enum evb_cfg id)
 {
     const struct value *host = host_with_port(config, id);
-    const char *origin = host ? host->origin : config->values[id].origin;
+    const char *origin = host ? host->origin : value_of(config, id)->origin;
 
+    if (config->values[id].given && is_void_in_memory(config, id))
+        return "ignored with memory://";
     if (is_fallback(config, id) && !counts(config, id))
         return "default";
     return origin ? origin : format_default(config, id) ? "wire.format" : "default";
@@ -818,7 +918,7 @@ char *evbus_config_dump(const evbus_config *config)
         char *value = dump_value(evbus_config_get(config, key));
 
         evb_buf_printf(&out, "%-22s = %-24s  # ", key, value ? value : "");
-        for (const char *p = config_origin(config, (enum evb_cfg)i); *p; p++)
+        for (const char *p = evb_config_origin(config, (enum evb_cfg)i); *p; p++)
             evb_buf_char(&out, (unsigned char)*p < 0x20 ? '?' : *p);
         evb_buf_char(&out, '\n');
         out.failed |= !value;
@@ -837,139 +937,4 @@ char *evbus_config_dump(const evbus_config *config)
     if (!text)
         evb_fail_memory();
     return text;
-}
-
-/* ---- do the settings fit together? ---- */
-
-/* Nobody may believe in TLS that is not there. */
-static int tls_check(const evbus_config *config)
-{
-    bool on = evb_config_number(config, EVB_CFG_TLS_ENABLED);
-    bool said = evb_config_is_set(config, EVB_CFG_TLS_ENABLED);
-    bool sentinels = evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0];
-    bool cluster = evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0];
-
-    if (on && evb_url_is_memory(evb_config_text(config, EVB_CFG_REDIS_PATH)))
-        return evb_fail(EVBUS_EINVAL, "memory:// has no TLS: set tls.enabled=no");
-    if (on && !sentinels && !cluster && evb_config_text(config, EVB_CFG_REDIS_PATH)[0])
-        return evb_fail(EVBUS_EINVAL, "tls.enabled with redis.path: Redis has no TLS on a Unix "
-                                      "socket; name a host, or set tls.enabled=no");
-    if (!on && config->values[EVB_CFG_REDIS_URL].implied.tls &&
-        config_layer(config, EVB_CFG_TLS_ENABLED) == config_layer(config, EVB_CFG_REDIS_URL))
-        return evb_fail(EVBUS_EINVAL,
-                        "redis.url says rediss:// and tls.enabled says no (%s): drop one of them",
-                        config_origin(config, EVB_CFG_TLS_ENABLED));
-    if (sentinels && evb_config_number(config, EVB_CFG_SENTINEL_TLS) == EVB_SENTINEL_TLS_YES)
-        said = true; /* the others are for the Sentinels */
-    if (!said && url_asks(config, EVB_URL_VERIFY | EVB_URL_NO_VERIFY))
-        return evb_fail(EVBUS_EINVAL,
-                        "redis.url (%s) has a parameter about certificates, but TLS is off: use "
-                        "rediss://, or set tls.enabled=no if that is intended",
-                        config_origin(config, EVB_CFG_REDIS_URL));
-    for (int i = EVB_CFG_TLS_ENABLED + 1; i <= EVB_CFG_TLS_MIN_VERSION && !said; i++)
-        if (evb_config_is_set(config, (enum evb_cfg)i))
-            return evb_fail(
-                EVBUS_EINVAL,
-                "%s is set (%s), but TLS is off: set tls.enabled=yes (or no, if that is intended)",
-                evbus_config_key(i), config_origin(config, (enum evb_cfg)i));
-    if (!evb_config_text(config, EVB_CFG_TLS_CERT_FILE)[0] &&
-        evb_config_text(config, EVB_CFG_TLS_KEY_FILE)[0])
-        return evb_fail(EVBUS_EINVAL, "tls.key.file without tls.cert.file: the certificate that "
-                                      "the key belongs to is missing");
-    return 0;
-}
-
-static int port_check(const evbus_config *config)
-{
-    const struct value *host = &config->values[EVB_CFG_REDIS_HOST],
-                       *port = &config->values[EVB_CFG_REDIS_PORT];
-
-    if (!host->implied.port || host->rank != port->rank || host->implied.port == port->number)
-        return 0;
-    return evb_fail(EVBUS_EINVAL,
-                    "redis.host (%s) and redis.port (%s) name different ports, %d and %s: remove "
-                    "one of them",
-                    host->origin, port->origin, host->implied.port, port->text);
-}
-
-/* A setting of the Sentinels, and nothing that says where they are. */
-static int sentinel_check(const evbus_config *config)
-{
-    for (int i = EVB_CFG_SENTINEL_HOSTS + 1; i <= EVB_CFG_SENTINEL_TLS; i++)
-        if (counts(config, (enum evb_cfg)i) && !config->values[EVB_CFG_SENTINEL_HOSTS].rank)
-            return evb_fail(EVBUS_EINVAL,
-                            "%s is set (%s), but sentinel.hosts is not: name the Sentinels there",
-                            evbus_config_key(i), config_origin(config, (enum evb_cfg)i));
-    return 0;
-}
-
-/* The tag in { } that divides the keys among the masters is the library's own. */
-static int cluster_check(const evbus_config *config)
-{
-    static const enum evb_cfg prefixes[] = {EVB_CFG_KEY_PREFIX, EVB_CFG_CHANNEL_PREFIX,
-                                            EVB_CFG_CLAIM_PREFIX};
-
-    if (!evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0])
-        return 0;
-    if (evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0])
-        return evb_fail(EVBUS_EINVAL, "cluster.nodes and sentinel.hosts are both set: a Redis "
-                                      "Cluster has no Sentinels");
-    if (evb_config_number(config, EVB_CFG_REDIS_DB))
-        return evb_fail(EVBUS_EINVAL, "redis.db is set (%s): a Redis Cluster has only database 0",
-                        config_origin(config, EVB_CFG_REDIS_DB));
-    for (size_t i = 0; i < EVB_COUNT(prefixes); i++)
-        if (strpbrk(evb_config_text(config, prefixes[i]), "{}"))
-            return evb_fail(
-                EVBUS_EINVAL,
-                "%s has a brace: with cluster.nodes the library appends its own hash tag {...}",
-                evbus_config_key(prefixes[i]));
-    return 0;
-}
-
-static int exclude_check(const evbus_config *config)
-{
-    char why[300];
-
-    if (evb_patterns_check(evb_config_text(config, EVB_CFG_HISTORY_EXCLUDE)) == 0)
-        return 0;
-    snprintf(why, sizeof why, "%s", evbus_last_error());
-    return evb_fail(EVBUS_EINVAL, "history.exclude (%s): %s",
-                    config_origin(config, EVB_CFG_HISTORY_EXCLUDE), why);
-}
-
-/* In Redis such names are the library's: of entries that no member has in hand. */
-static int consumer_check(const evbus_config *config)
-{
-    if (evb_config_text(config, EVB_CFG_GROUP_CONSUMER)[0] != '(')
-        return 0;
-    return evb_fail(EVBUS_EINVAL, "group.consumer (%s): a name cannot begin with \"(\"",
-                    config_origin(config, EVB_CFG_GROUP_CONSUMER));
-}
-
-static int outbox_check(const evbus_config *config)
-{
-    if (!evb_config_text(config, EVB_CFG_OUTBOX_FILE)[0] ||
-        evb_config_number(config, EVB_CFG_OUTBOX_FULL) != EVB_FULL_OFF)
-        return 0;
-    return evb_fail(
-        EVBUS_EINVAL,
-        "outbox.full=off (%s) disables the buffering that outbox.file persists: remove one of them",
-        config_origin(config, EVB_CFG_OUTBOX_FULL));
-}
-
-int evb_config_check(const evbus_config *config)
-{
-    int rc = exclude_check(config);
-    if (rc == 0)
-        rc = consumer_check(config);
-    if (rc != 0 || !evb_config_wants_redis(config))
-        return rc;
-    rc = outbox_check(config);
-    if (rc == 0)
-        rc = port_check(config);
-    if (rc == 0)
-        rc = sentinel_check(config);
-    if (rc == 0)
-        rc = cluster_check(config);
-    return rc == 0 ? tls_check(config) : rc;
 }

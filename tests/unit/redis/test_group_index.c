@@ -252,7 +252,7 @@ START_TEST(fails_without_the_script)
     come_up();
     publish(1, 0);
     await_story(first);
-    ck_assert_msg(strstr(evbus_last_error(), "has groups"), "%s", evbus_last_error());
+    ck_assert_msg(strstr(evbus_last_error(), "with groups"), "%s", evbus_last_error());
     ck_assert_int_eq(evbus_last_code(), EVBUS_EDENIED);
     publish(2, 0);
     await_story(second);
