@@ -227,7 +227,8 @@ int evbus_set_log(evbus *bus, int level, evbus_log_fn fn, void *user);
 int evbus_set_trace(evbus *bus, evbus_trace_fn fn, void *user);
 
 /* ---- publish: returns EVBUS_SENT_* bits ----
- * Waits only for inline handlers and, with outbox.sync=always, for the disk. */
+ * Waits only for inline handlers, for room with publish.wait, and for the disk with
+ * outbox.sync=always. */
 int evbus_publish(evbus *bus, const char *type, const char *json);  /* json NULL: no data */
 int evbus_publish_event(evbus *bus, evbus_event *event, int flags); /* once for each event */
 /* If the event is accepted, fn is called once with its outcome. */

@@ -1,6 +1,5 @@
 // open.js - opens a bus with settings from the program, the environment and a file.
 'use strict';
-const { loadEnvironment } = require('./environment.js');
 const { C, check, givenEntries, takeText, text, toValue } = require('./native.js');
 const { buses } = require('./owned.js');
 const { checkOpening, realServer } = require('./servers.js');
@@ -19,6 +18,15 @@ const UNIT_MS = {
 const durationMs = (duration) => parseInt(duration) * UNIT_MS[duration.replace(/[\d\s]/g, '').toLowerCase()];
 
 /**
+ * process.env, which in worker threads and in Jest is a copy that getenv() does not see. Node.js replaces bytes that
+ * are not UTF-8, as in a password; given only the name, the library reads the value itself.
+ */
+function environment() {
+  const given = Object.entries(process.env).filter(([, value]) => value !== undefined);
+  return [...given.map(([name, value]) => (String(value).includes('\ufffd') ? name : `${name}=${value}`)), null];
+}
+
+/**
  * @param {import('./evbus.js').Settings | undefined} settings
  * @param {Pick<import('./evbus.js').BusOptions, 'env' | 'file'>} sources
  */
@@ -26,7 +34,7 @@ function openBus(settings, { env = !settings, file }) {
   const config = check(C.evbus_config_new());
   try {
     if (file !== undefined) check(C.evbus_config_load_file(config, text('file', file)));
-    if (env) loadEnvironment(config, env === true ? null : text('env', env), settings);
+    if (env) check(C.evbus_config_load_vars(config, env === true ? null : text('env', env), environment()));
     for (const [key, value] of givenEntries(settings))
       check(C.evbus_config_set(config, text('a setting', key), toValue(key, value)));
     const dump = takeText(C.evbus_config_dump(config));

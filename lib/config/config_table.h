@@ -42,8 +42,8 @@ X(REDIS_USERNAME, "redis.username", TEXT, NULL, 0, 1024, "", false, "REDIS_USERN
 X(REDIS_PASSWORD, "redis.password", TEXT, NULL, 0, 65535, "", true, "REDIS_PASSWORD REDISCLI_AUTH",
   "password; empty: none")
 X(REDIS_CONNECT_TIMEOUT, "redis.connect.timeout", DURATION, NULL, 1, 3600000, "5s", false, "",
-  "timeout for the DNS lookup, again for connecting, TLS and authentication, and again after each "
-  "subscription that Redis confirms")
+  "timeout for each step of connecting: the DNS lookup; the connection with TLS and "
+  "authentication; and each subscription's confirmation")
 X(REDIS_PING_INTERVAL, "redis.ping.interval", DURATION, NULL, 1, 3600000, "5s", false, "",
   "interval between heartbeats")
 X(REDIS_PING_TIMEOUT, "redis.ping.timeout", DURATION, NULL, 1, 3600000, "2s", false, "",
