@@ -115,21 +115,34 @@ def _close_idle(values: List[Any], found: List[Any]) -> List[Watch]:
 
     What may still be open either stays in `found` or is in the result.
     """
-    garbage = nearby(values)
+    garbage = nearby(found + values)
     hidden = {id(one) for one in garbage if _drivers.has_close(one) and not _drivers.is_closed(one)} - set(
         map(id, found)
     )
     if hidden:  # such as a lock file in an attribute of Django's connection, which no collection would free now
         keep_unreachable(garbage, values, found)
         found += [one for one in garbage if id(one) in hidden]
-    garbage[:] = [one for one in garbage if not _drivers.has_finalizer(one)]
     watches = [Watch(one) for one in found if not _drivers.is_idle(one)]
+    watched = {watch.address for watch in watches}
+    garbage[:] = [one for one in garbage if id(one) not in watched and not _drivers.has_finalizer(one)]
     found[:] = filter(_drivers.is_idle, found)  # a Watch would count as a user of these
     values.clear()
-    keep_unreachable(garbage, found)
-    _drivers.close_idle(garbage)
-    found[:] = [one for one in found if not _drivers.is_closed(one)]
+    _close_unreachable(garbage, found)
+    # The call's other garbage may refer to them, such as the traceback of a caught exception. The youngest generation
+    # comes first, because collecting the next one moves the objects of other threads' calls out of reach.
+    for generation in (0, 1):
+        if found:
+            gc.collect(generation)
+            _close_unreachable(garbage, found)
     return watches
+
+
+def _close_unreachable(objects: List[Any], found: List[Any]) -> None:
+    """Close the idle connections among the unreachable objects, and remove them from `found`."""
+    unreachable = objects[:]
+    keep_unreachable(unreachable, objects, found)
+    _drivers.close_idle(unreachable)
+    found[:] = [one for one in found if not _drivers.is_closed(one)]
 
 
 def _collect_all() -> bool:

@@ -48,8 +48,15 @@ class Calls(unittest.TestCase):
         self.log = patcher.start()
         self.addCleanup(patcher.stop)
 
-    def store(self, make: Callable[[], object], calls: int = 5, fails: bool = False, **options: Any) -> int:
-        """Let each call store a value. Returns the number of full collections."""
+    def store(
+        self,
+        make: Callable[[], object],
+        calls: int = 5,
+        fails: bool = False,
+        use: Callable[[Any], object] = id,
+        **options: Any,
+    ) -> int:
+        """Let each call store a value and use it. Returns the number of full collections."""
         local, before, done = threading.local(), gc.get_stats()[2]["collections"], []
 
         def handle(event: evbus.Event) -> None:
@@ -57,6 +64,7 @@ class Calls(unittest.TestCase):
                 return
             local.value = make()
             gc.collect(1)  # the value is now in the oldest generation, as in a busy worker
+            use(local.value)
             done.append(True)
             if fails:
                 raise ValueError("declined")
@@ -179,6 +187,19 @@ class Databases(Calls):
                     self.log.reset_mock()
                     self.assertEqual(self.store(make, deliver=deliver), 0)
                     self.log.warning.assert_called_once()
+
+    def test_a_caught_exception_needs_no_full_collection(self) -> None:
+        def catch(database: sqlite3.Connection) -> None:
+            try:
+                database.execute("select missing")
+            except sqlite3.Error as error:
+                kept = error  # noqa: F841 - with its traceback, a cycle that refers to the connection
+
+        self.assertEqual(self.store(self.lock, use=catch), 0)
+
+    def test_a_large_shared_object_does_not_hide_the_connection(self) -> None:
+        settings = {n: [n] for n in range(199)}
+        self.assertEqual(self.store(lambda: Cycle((settings, Cycle(self.lock())))), 0)
 
     def test_many_threads_keep_one_connection_each(self) -> None:
         live: set[object] = set()
