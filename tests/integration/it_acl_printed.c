@@ -596,7 +596,7 @@ static bool names(const char *text, const char *rule)
     snprintf(quoted, sizeof quoted, "'%s'", rule + 1);
     snprintf(start, sizeof start, "%.*s", (int)strcspn(rule, "*"), rule);
     for (const char *at = text; (at = strstr(at, start)); at++)
-        if (rule[0] == '~' || strchr(" ,;)", at[strlen(start)]))
+        if (rule[0] == '~' || strchr(" ,;)\n", at[strlen(start)]))
             return true;
     return strstr(text, quoted) != NULL;
 }
@@ -623,6 +623,23 @@ START_TEST(refusal_names_the_missing_rule)
 }
 END_TEST
 
+static const char *const for_hand_over[] = {"+hdel", "+zrange", "+del"};
+
+START_TEST(refused_hand_over_is_logged)
+{
+    server = server_start(NULL);
+    open_buses(&(struct row){"", CLERK, LEADERS, ONE(LEADER)}, LEADER, "no", for_hand_over[_i]);
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
+    ck_assert_msg(lead() == 0, "%s", message);
+    expect_next_event();
+    bus_unsubscribe(sub);
+    expect_logged("wait for lease.ttl");
+    ck_assert_msg(names(logged.text, for_hand_over[_i]), "%s", logged.text);
+    close_buses();
+    server_free(server);
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, size_t count)
 {
     TCase *tcase = tcase_create(name);
@@ -637,5 +654,6 @@ int main(int argc, char **argv)
     add(suite, "manual", manual_prints_only_tested_rows, 1);
     add(suite, "rows", printed_acl_works, EVB_COUNT(rows));
     add(suite, "refusals", refusal_names_the_missing_rule, EVB_COUNT(narrow));
+    add(suite, "hand_over", refused_hand_over_is_logged, EVB_COUNT(for_hand_over));
     return suite_run(suite, argc, argv);
 }

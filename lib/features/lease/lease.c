@@ -658,6 +658,10 @@ static void lease_answered(const struct evb_reply *reply, void *user)
     if (key_denied && lease->own_keys_only) {
         evb_lease_question(lease, lease->leaving);
     } else if (lease->leaving) {
+        if (error)
+            evb_log(&lease->bus->log, EVBUS_LOG_WARNING,
+                    "leader %s: the next leader may have to wait for lease.ttl: %s", lease->name,
+                    reply->text);
         on_left(lease);
     } else if (error || !evb_lease_read(reply, lease->asked_count, &answer)) {
         on_refused(lease, error ? reply->text : "malformed reply of the script");
