@@ -28,5 +28,6 @@ int main(void)
     if (evbus_close(bus, 3000) < 0) /* waits for the handler */
         return fail();
     evbus_unsubscribe(sub);
+    evbus_free(bus); /* optional at exit, except for leak checkers */
     return 0;
 }
