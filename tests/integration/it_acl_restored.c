@@ -253,7 +253,7 @@ START_TEST(cluster_regains_channels_and_history)
     server = cluster.node[0];
     set_user("app", "on >secret ~* &* +@all -xadd -ssubscribe");
     bus = bus_with("redis.url", cluster.url, "redis.username", "app", "redis.password", "secret",
-                   "redis.ping.interval", "50ms", NULL);
+                   "redis.ping.interval", "50ms", "redis.ping.timeout", "2s", NULL);
     evbus_sub *sub = bus_subscribe(bus, "t.a", "scope=redis", on_event, NULL);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), EVBUS_EDENIED);
     expect_history("lacking");

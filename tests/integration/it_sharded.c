@@ -154,12 +154,27 @@ END_TEST
 
 static const char *const shared[] = {"group=g", "claim=yes", "leader=l", "durable=d"};
 
+struct tally {
+    int first; /* number */
+    atomic_int count;
+};
+
+/* A new leader or durable subscription dates its start by an estimate of the server's clock. After
+ * a slow reply, it may therefore also get the last events of the previous kind. */
+static int count_from_first(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct tally *tally = user;
+    (void)sub;
+    atomic_fetch_add(&tally->count, atoi(evbus_event_field(event, "n")) >= tally->first);
+    return 0;
+}
+
 /* Each event is handled by one of two processes, as on one server. */
 START_TEST(shared_work)
 {
     evbus *from = open_bus("from"), *to[] = {open_bus("one"), open_bus("two")};
     for (size_t k = 0; k < EVB_COUNT(shared); k++) {
-        atomic_int count = 0;
+        struct tally tally = {.first = 10 * (int)k};
         evbus_sub *subs[2 * TYPES];
         int made = 0;
         for (int i = 0; i < TYPES; i++)
@@ -168,16 +183,17 @@ START_TEST(shared_work)
                 snprintf(options, sizeof options, "%s", shared[k]);
                 if (k == 3) /* a durable name is for one subscription */
                     snprintf(options, sizeof options, "%s%d", shared[k], i);
-                subs[made] = bus_subscribe(to[b], type_of(i), options, handle_count, &count);
+                subs[made] = bus_subscribe(to[b], type_of(i), options, count_from_first, &tally);
                 ck_assert_msg(evbus_sub_wait(subs[made++], suite_patience(SOON)) == 0, "%s: %s",
                               shared[k], evbus_last_error());
             }
         for (int n = 0; n < 10; n++)
-            publish_round(from, n);
-        expect_count(&count, 10 * TYPES, SOON);
+            publish_round(from, tally.first + n);
+        expect_count(&tally.count, 10 * TYPES, SOON);
         ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
         nap_us(100000);
-        ck_assert_msg(atomic_load(&count) == 10 * TYPES, "%s: %d", shared[k], atomic_load(&count));
+        int count = atomic_load(&tally.count);
+        ck_assert_msg(count == 10 * TYPES, "%s: %d", shared[k], count);
         while (made)
             bus_unsubscribe(subs[--made]);
     }
