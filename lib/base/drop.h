@@ -35,6 +35,7 @@
 enum evb_drop_cause { EVB_DROP_CAUSES(X) EVB_DROP_CAUSE_COUNT };
 #undef X
 
+struct evb_input;
 struct evb_item;
 
 struct evb_drop { /* all pointers are borrowed, and may be NULL */
@@ -50,7 +51,7 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
     const struct evb_item *item;
     const evbus_event *event;
     bool local;       /* `event` was delivered within the process */
-    bool has_input;   /* `event` is a follow-up */
+    struct evb_input *input; /* `event` is a follow-up of this one */
     const char *type; /* of such a batch */
     int64_t since_ms; /* monotonic: events of any type since then, which have left the outbox */
 

@@ -270,7 +270,7 @@ static void note_remote_loss(struct evbus *bus, const struct evb_drop *drop)
         return;
     if (drop->item)
         lose_item(bus, drop->item, drop->cause);
-    else if (event && event->ttl_ms <= 0 && !event->exchange && !drop->has_input)
+    else if (event && event->ttl_ms <= 0 && !event->exchange && !drop->input)
         lose(bus, event->type, evb_clock_mono_ms(), drop->local);
     else if (drop->since_ms)
         lose(bus, (struct evb_text){">", 1}, drop->since_ms, !bus->redis_only);

@@ -317,8 +317,7 @@ static EVB_NOINLINE void drop_at_once(struct evbus *bus, const evbus_event *even
     evb_drop(&bus->metrics,
              &(struct evb_drop){publish->away ? EVB_DROP_OUTBOX_OFF : EVB_DROP_OUTBOX_FULL, 1,
                                 .reported = !silent, .batched = extra_of(publish)->silent,
-                                .event = event, .local = publish->local,
-                                .has_input = publish->input != NULL});
+                                .event = event, .local = publish->local, .input = publish->input});
 }
 
 /* An event that the full outbox drops counts as accepted and evicted. */
