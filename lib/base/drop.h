@@ -35,6 +35,26 @@
 enum evb_drop_cause { EVB_DROP_CAUSES(X) EVB_DROP_CAUSE_COUNT };
 #undef X
 
+enum { EVB_LOST_TYPES_MOST = 16, EVB_LOST_TYPE_TEXT = 256 };
+
+struct evb_lost_type {                /* outgoing events of one type */
+    char pattern[EVB_LOST_TYPE_TEXT]; /* the type, or the words that several share and ">" */
+    size_t length;
+    int64_t first_ms, last_ms; /* monotonic: the first event was accepted; the last was dropped */
+    bool local;                /* all of the events were delivered within the process */
+    bool sent;                 /* for drop_record.c: its last call covers all of them */
+};
+
+struct evb_lost_types { /* zeroed is empty; its owner provides the locking */
+    int count;
+    struct evb_lost_type type[EVB_LOST_TYPES_MOST];
+};
+
+/* Adds events of a type or pattern. If there is no room for it, the closest one is widened. */
+void evb_lost_types_add(struct evb_lost_types *all, const char *pattern, size_t length,
+                        int64_t first_ms, int64_t last_ms, bool local);
+bool evb_lost_type_is_pattern(const struct evb_lost_type *type);
+
 struct evb_input;
 struct evb_item;
 
@@ -50,10 +70,11 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
      * (on the publisher's thread). A batch that could not be published has neither. */
     const struct evb_item *item;
     const evbus_event *event;
-    bool local;       /* `event` was delivered within the process */
-    struct evb_input *input; /* `event` is a follow-up of this one */
-    const char *type; /* of such a batch */
-    int64_t since_ms; /* monotonic: events of any type since then, which have left the outbox */
+    bool local;                         /* `event` was delivered within the process */
+    struct evb_input *input;            /* `event` is a follow-up of this one */
+    const char *type;                   /* of such a batch */
+    const struct evb_lost_types *types; /* of events that have left the outbox */
+    int64_t since_ms; /* monotonic: events of any type since then */
 
     /* On the way to a handler. */
     const evbus_sub *sub;
@@ -61,6 +82,8 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
 };
 
 void evb_drop(struct evb_metrics *metrics, const struct evb_drop *drop);
+/* Events that were dropped and counted earlier will not be published again. */
+void evb_drop_confirm(struct evb_metrics *metrics, const struct evb_lost_types *types);
 void evb_drop_local(struct evb_metrics *metrics, enum evb_drop_cause cause, const evbus_sub *sub,
                     int64_t events);
 /* A backlog that holds `max_bytes` has dropped `events` when one of `size` bytes arrived. */

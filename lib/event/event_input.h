@@ -40,6 +40,7 @@ struct evb_input {
 
     /* under the lock of the subscription whose follow-ups are awaited */
     struct evb_input *waiters, *next_waiter; /* refs */
+    struct evb_lost_types *dropped;          /* owned: its dropped follow-ups; NULL: none */
 
     /* under its queue's lock, while flow control keeps it from being taken */
     struct evb_node node;
