@@ -1,6 +1,7 @@
 /* follow_up.c - counts the follow-ups of inputs, and completes the inputs that wait for them. */
 #include "local/follow_up.h"
 #include "base/alloc.h"
+#include "base/drop.h"
 #include "base/fork.h"
 
 static struct evb_flow *flow_of(const struct evb_input *input)
@@ -19,6 +20,7 @@ static void input_free(struct evb_input *input)
         return;
     evb_input_unref(atomic_load(&input->batch));
     evb_sub_unref(input->sub);
+    evb_free(input->dropped);
     evb_free(input);
 }
 
@@ -123,6 +125,20 @@ static void note_call(const struct evb_input *input)
     evb_flow_note_call(flow_of(input), atomic_load(&call->output), atomic_load(&call->overflowed));
 }
 
+/* The input will not be redelivered, so its dropped follow-ups are a gap for their subscribers. */
+static void confirm_drops(struct evb_input *input)
+{
+    if (!input)
+        return;
+    pthread_mutex_lock(&input->sub->lock);
+    struct evb_lost_types *dropped = input->dropped;
+    input->dropped = NULL;
+    pthread_mutex_unlock(&input->sub->lock);
+    if (dropped)
+        evb_drop_confirm(input->sub->metrics, dropped);
+    evb_free(dropped);
+}
+
 static void finish_job(struct evb_job *job)
 {
     struct evb_input *input = evb_container(job, struct evb_input, job);
@@ -131,8 +147,13 @@ static void finish_job(struct evb_job *job)
     note_call(input);
     if (atomic_load(&input->premature))
         flow_of(input)->all->report(input->sub, EVB_FLOW_PREMATURE);
+    bool safe = input->done && !must_repeat(input) && !must_repeat(atomic_load(&input->batch));
+    if (safe) {
+        confirm_drops(input);
+        confirm_drops(atomic_load(&input->batch));
+    }
     if (input->done)
-        input->done(input, !must_repeat(input) && !must_repeat(atomic_load(&input->batch)));
+        input->done(input, safe);
     stop_waiting(input);
 }
 
