@@ -74,7 +74,6 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
     struct evb_input *input;            /* `event` is a follow-up of this one */
     const char *type;                   /* of such a batch */
     const struct evb_lost_types *types; /* of events that have left the outbox */
-    int64_t since_ms; /* monotonic: events of any type since then */
 
     /* On the way to a handler. */
     const evbus_sub *sub;

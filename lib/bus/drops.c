@@ -11,8 +11,10 @@
 #include "base/plural.h"
 #include "bus/feature.h"
 #include "config/config.h"
+#include "event/event_input.h"
 #include "local/queue.h"
 #include <stdio.h>
+#include <string.h>
 
 enum { LOG_EVERY_MS = 1000, DETAIL_TEXT = 640 };
 
@@ -238,14 +240,48 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
 
 /* ---- losses that subscribers must learn of ---- */
 
-static void lose(struct evbus *bus, struct evb_text type, int64_t accepted_ms, bool local)
+_Static_assert(EVB_TYPE_MAX < EVB_LOST_TYPE_TEXT, "every type fits");
+
+/* The input keeps the loss until it is acknowledged (follow_up.c), because a redelivery publishes
+ * the follow-up again. False: it cannot. The input of another bus may outlive this one. */
+static bool leave_to_input(const struct evbus *bus, struct evb_input *input,
+                           const struct evb_lost_type *type)
 {
-    EVB_FEATURES(lost, feature)
-        feature->lost(bus, type, accepted_ms, local);
+    if (!input || input->sub->keeper != bus)
+        return false;
+    pthread_mutex_lock(&input->sub->lock);
+    if (!input->dropped)
+        input->dropped = evb_calloc(1, sizeof *input->dropped);
+    struct evb_lost_types *all = input->dropped;
+    if (all)
+        evb_lost_types_add(all, type->pattern, type->length, type->first_ms, type->last_ms,
+                           type->local);
+    pthread_mutex_unlock(&input->sub->lock);
+    return all != NULL;
 }
 
-/* A lost follow-up is published again when its input is redelivered. If that input is acknowledged
- * after an overflow instead, flow_control.c reports the loss. */
+static void announce(struct evbus *bus, const struct evb_lost_type *type)
+{
+    EVB_FEATURES(lost, feature)
+        feature->lost(bus, type);
+}
+
+/* `input`: the one whose redelivery would make up for the loss, or NULL. */
+static void lose(struct evbus *bus, struct evb_text name, int64_t accepted_ms, bool local,
+                 struct evb_input *input)
+{
+    if (!bus->keeps_history || name.length == 0 || name.length > EVB_TYPE_MAX)
+        return;
+    struct evb_lost_type type = {.length = name.length,
+                                 .first_ms = accepted_ms,
+                                 .last_ms = evb_clock_mono_ms(),
+                                 .local = local};
+    memcpy(type.pattern, name.ptr, name.length);
+    if (!leave_to_input(bus, input, &type))
+        announce(bus, &type);
+}
+
+/* False: a redelivery of its input may publish it again. */
 static bool is_final(const struct evb_item *item, enum evb_drop_cause cause)
 {
     return !item->input || cause == EVB_DROP_REFUSED ||
@@ -258,25 +294,26 @@ static void lose_item(struct evbus *bus, const struct evb_item *item, enum evb_d
         evb_container(item->outbox, struct evb_partition, redis.outbox);
     struct evb_text type = {item->channel.ptr + part->prefix_length,
                             item->channel.length - (uint32_t)part->prefix_length};
-    if (!item->has_ttl && !item->direct && is_final(item, cause))
-        lose(bus, type, item->accepted_ms, item->local);
+    if (!item->has_ttl && !item->direct)
+        lose(bus, type, item->accepted_ms, item->local, is_final(item, cause) ? NULL : item->input);
 }
 
 /* Leaves out events whose publisher has allowed for the loss, or is notified of it. */
 static void note_remote_loss(struct evbus *bus, const struct evb_drop *drop)
 {
     const evbus_event *event = drop->event;
+    for (int i = 0; drop->types && i < drop->types->count; i++)
+        announce(bus, &drop->types->type[i]);
     if (drop->events == drop->reported || drop->cause == EVB_DROP_OWN_TTL)
         return;
     if (drop->item)
         lose_item(bus, drop->item, drop->cause);
-    else if (event && event->ttl_ms <= 0 && !event->exchange && !drop->input)
-        lose(bus, event->type, evb_clock_mono_ms(), drop->local);
-    else if (drop->since_ms)
-        lose(bus, (struct evb_text){">", 1}, drop->since_ms, !bus->redis_only);
+    else if (event && event->ttl_ms <= 0 && !event->exchange)
+        lose(bus, event->type, evb_clock_mono_ms(), drop->local, drop->input);
     else if (drop->type)
         lose(bus, (struct evb_text){drop->type, (uint32_t)strlen(drop->type)},
-             evb_clock_mono_ms() - evb_config_number(bus->config, EVB_CFG_BATCH_INTERVAL), false);
+             evb_clock_mono_ms() - evb_config_number(bus->config, EVB_CFG_BATCH_INTERVAL), false,
+             NULL);
 }
 
 static void on_drop(struct evb_metrics *metrics, const struct evb_drop *drop)

@@ -10,6 +10,8 @@
 
 enum { EVB_REASON_TEXT = 640 }; /* buffer size for the reason why a bus is not healthy */
 
+struct evb_lost_type;
+
 /* The phases of closing, in order. A phase ends when every close() hook has returned true. */
 enum evb_close_phase {
     EVB_CLOSE_STOP,   /* only work in progress can still publish */
@@ -59,9 +61,8 @@ struct evb_feature {
                  void *user);
     /* Redis has stored an event that is due in `wait_ms`. */
     void (*later)(struct evb_partition *part, int64_t wait_ms);
-    /* Any thread: events of `type`, accepted since `accepted_ms` (monotonic), will not reach Redis.
-     * The type ">" stands for any. `local`: they were delivered within the process. */
-    void (*lost)(struct evbus *bus, struct evb_text type, int64_t accepted_ms, bool local);
+    /* Any thread: these events will not reach Redis. */
+    void (*lost)(struct evbus *bus, const struct evb_lost_type *type);
     /* Publishes the feature's deferred events. True: events may be on their way to the outbox. */
     bool (*flush)(struct evbus *bus);
     /* False (only in CALLS and SETTLE): the feature is still busy. All close() hooks are called

@@ -24,9 +24,6 @@ static void report(evbus_sub *sub, enum evb_flow_loss loss)
                                "durable subscription on one thread, or use ack=explicit"};
     struct evbus *bus = sub->keeper;
     struct evb_flow *flow = sub->extra->flow;
-    EVB_FEATURES(lost, feature)
-        if (loss == EVB_FLOW_TOO_MUCH) /* their types and times are no longer known */
-            feature->lost(bus, (struct evb_text){">", 1}, sub->created_ms, false);
     flow->unreported[loss]++;
     if (!evb_log_due(&flow->reported_ms[loss], REPORT_EVERY_MS))
         return;

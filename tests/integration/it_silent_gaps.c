@@ -272,7 +272,7 @@ START_TEST(follow_ups_beyond_the_outbox_are_a_gap)
         bus_subscribe(publisher.bus, "job", "group=g deliver=loop", publish_follow_ups, &count),
         NULL);
     bus_publish(subscriber.bus, "job", "1");
-    expect_gaps(&subscriber, "dropped all,", true);
+    expect_gaps(&subscriber, "dropped t.a,", true);
     stop();
 }
 END_TEST

@@ -5,33 +5,26 @@
  */
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "features/features.h"
 #include "redis/shard/access.h"
-#include <string.h>
 
-enum { NOTES_MOST = 16, SEND_EVERY_MS = 1000 };
-
-struct note {
-    char pattern[EVB_TYPE_MAX + 1]; /* a type, or what several have in common */
-    size_t length;
-    int64_t first_ms, last_ms; /* monotonic: the first event was accepted; the last was dropped */
-    bool local;                /* all of the events were delivered within the process */
-    bool sent;                 /* the last call covers all of them */
-};
+enum { SEND_EVERY_MS = 1000 };
 
 struct notes {                  /* of a partition */
     struct evb_partition *part; /* fixed after init, borrowed */
 
     /* under lock (a leaf) */
     pthread_mutex_t lock;
-    atomic_int count; /* also read without the lock */
-    struct note note[NOTES_MOST];
+    struct evb_lost_types lost;
+    atomic_int count; /* that of `lost`; also read without the lock */
 
     /* loop only */
-    bool asked;      /* a call is pending */
-    bool closed;     /* closing has made its one call */
-    int64_t next_ms; /* monotonic: the earliest time for another */
+    struct evb_lost_types unconfirmed; /* the outbox fills it */
+    bool asked;                        /* a call is pending */
+    bool closed;                       /* closing has made its one call */
+    int64_t next_ms;                   /* monotonic: the earliest time for another */
 };
 
 /* An array with an element for each partition; NULL: the bus has no history. */
@@ -42,71 +35,39 @@ static struct notes **notes_of(const struct evbus *bus)
 
 /* ---- noting ---- */
 
-/* The length of the words, with their dots, with which both begin. */
-static size_t common_head(const struct note *note, struct evb_text type)
-{
-    size_t head = 0;
-    for (size_t i = 0; i < note->length && i < type.length && note->pattern[i] == type.ptr[i]; i++)
-        if (type.ptr[i] == '.')
-            head = i + 1;
-    return head;
-}
-
-/* Returns a note that covers the type. If there is no room for a new one, the closest is widened.
- * Lock held. */
-static struct note *note_for(struct notes *notes, struct evb_text type)
-{
-    struct note *closest = notes->note, *end = notes->note + notes->count;
-    for (struct note *note = notes->note; note < end; note++)
-        if (evb_pattern_matches(note->pattern, note->length, type.ptr, type.length))
-            return note;
-    if (notes->count < NOTES_MOST) {
-        *end = (struct note){.length = type.length, .first_ms = INT64_MAX, .local = true};
-        memcpy(end->pattern, type.ptr, type.length);
-        notes->count++;
-        return end;
-    }
-    for (struct note *note = notes->note; note < end; note++)
-        if (common_head(note, type) > common_head(closest, type))
-            closest = note;
-    closest->length = common_head(closest, type) + 1;
-    memcpy(closest->pattern + closest->length - 1, ">", 2);
-    return closest;
-}
-
-static void add(struct notes *notes, struct evb_text type, int64_t accepted_ms, bool local)
+static void add(struct notes *notes, const struct evb_lost_type *type)
 {
     pthread_mutex_lock(&notes->lock);
     bool is_first = notes->count == 0;
-    struct note *note = note_for(notes, type);
-    note->first_ms = accepted_ms < note->first_ms ? accepted_ms : note->first_ms;
-    note->last_ms = evb_clock_mono_ms();
-    note->local = note->local && local;
-    note->sent = false;
+    evb_lost_types_add(&notes->lost, type->pattern, type->length, type->first_ms, type->last_ms,
+                       type->local);
+    notes->count = notes->lost.count;
     pthread_mutex_unlock(&notes->lock);
     if (is_first)
         evb_bus_progress(notes->part->bus);
 }
 
-static void on_lost(struct evbus *bus, struct evb_text type, int64_t accepted_ms, bool local)
+static void on_lost(struct evbus *bus, const struct evb_lost_type *type)
 {
     struct notes *all = *notes_of(bus);
-    if (!all || type.length > EVB_TYPE_MAX)
+    if (!all)
         return;
-    const struct evb_partition *own = evb_partition_of(bus->partition, type.ptr, type.length);
+    const struct evb_partition *own = evb_partition_of(bus->partition, type->pattern, type->length);
     EVB_PARTITIONS(bus, part)
-        if (part == own || *type.ptr == '>')
-            add(&all[part->number], type, accepted_ms, local);
+        if (part == own || evb_lost_type_is_pattern(type))
+            add(&all[part->number], type);
 }
 
 /* ---- sending ---- */
 
 static void forget_sent(struct notes *notes)
 {
+    struct evb_lost_types *lost = &notes->lost;
     pthread_mutex_lock(&notes->lock);
-    for (int i = notes->count - 1; i >= 0; i--)
-        if (notes->note[i].sent)
-            notes->note[i] = notes->note[--notes->count];
+    for (int i = lost->count - 1; i >= 0; i--)
+        if (lost->type[i].sent)
+            lost->type[i] = lost->type[--lost->count];
+    notes->count = lost->count;
     pthread_mutex_unlock(&notes->lock);
 }
 
@@ -137,7 +98,8 @@ static void send_notes(struct notes *notes)
     EVB_WORDS(&args.values, EVB_NUMBER(evb_redis_stream(redis)->set.ttl_ms));
     pthread_mutex_lock(&notes->lock);
     int64_t now_ms = evb_clock_mono_ms();
-    for (struct note *note = notes->note; note < notes->note + notes->count; note++) {
+    for (int i = 0; i < notes->lost.count; i++) {
+        struct evb_lost_type *note = &notes->lost.type[i];
         EVB_WORDS(&args.values, EVB_NUMBER(now_ms - note->first_ms),
                   EVB_NUMBER(now_ms - note->last_ms), note->local ? notes->part->bus->node : "-",
                   note->pattern);
@@ -196,6 +158,8 @@ static int open_notes(struct evbus *bus)
     EVB_PARTITIONS(bus, part) {
         all[part->number].part = part;
         pthread_mutex_init(&all[part->number].lock, NULL);
+        part->redis.outbox.unconfirmed_types = &all[part->number].unconfirmed;
+        part->redis.outbox.prefix_length = part->prefix_length;
     }
     return 0;
 }
@@ -203,8 +167,10 @@ static int open_notes(struct evbus *bus)
 static void free_notes(struct evbus *bus)
 {
     struct notes *all = *notes_of(bus);
-    for (int i = 0; all && i < bus->partition->count; i++)
+    for (int i = 0; all && i < bus->partition->count; i++) {
+        all[i].part->redis.outbox.unconfirmed_types = NULL;
         pthread_mutex_destroy(&all[i].lock);
+    }
     evb_free(all);
     *notes_of(bus) = NULL;
 }

@@ -104,7 +104,9 @@ struct evb_outbox {
     int64_t complained_ms;                    /* monotonic: when a refusal was last logged */
     int64_t confirmed_ms; /* monotonic: when the server last said that it is the master */
     int64_t unconfirmed;  /* events that it has accepted by a plain PUBLISH since then */
-    bool doubtful;        /* during a report: the event was in flight at a disconnection */
+    struct evb_lost_types *unconfirmed_types; /* borrowed: theirs; NULL: nobody needs them */
+    size_t prefix_length;                     /* of a channel, before such a type */
+    bool doubtful; /* during a report: the event was in flight at a disconnection */
 };
 
 enum evb_admission { EVB_ADMIT, EVB_ADMIT_DROP, EVB_ADMIT_REFUSE, EVB_ADMIT_AWAY };
@@ -168,6 +170,8 @@ const char *evb_outbox_unchecked(struct evb_outbox *outbox);
 /* Queues that publisher's events which the server lacks: those above its `mark` (0: it has none),
  * and those without a mark if the server is another one (`moved`). Returns how many. */
 int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved);
+/* Adds an item that counts in `unconfirmed` to `unconfirmed_types`. */
+void evb_outbox_note_type(struct evb_outbox *outbox, const struct evb_item *item);
 void evb_outbox_confirm_master(struct evb_outbox *outbox);
 /* The server has become a replica: reports the `unconfirmed` events that cannot be resent. */
 void evb_outbox_doubt_master(struct evb_outbox *outbox);

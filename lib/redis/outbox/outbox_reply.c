@@ -59,6 +59,8 @@ bool evb_answer_ok(struct evb_outbox *outbox, int64_t receivers)
         outbox->published_seq = item->seq;
     for (size_t left = item->call; left > 0 && (item = oldest(outbox)); left--) {
         outbox->unconfirmed += evb_outbox_at_risk(item);
+        if (outbox->unconfirmed_types)
+            evb_outbox_note_type(outbox, item);
         if (item->maybe_old)
             evb_outbox_finish(outbox, item, EVBUS_UNKNOWN, EVBUS_EAWAY, receivers);
         else

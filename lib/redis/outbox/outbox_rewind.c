@@ -103,22 +103,39 @@ int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved)
     return lacking;
 }
 
+void evb_outbox_note_type(struct evb_outbox *outbox, const struct evb_item *item)
+{
+    if (evb_outbox_at_risk(item))
+        evb_lost_types_add(outbox->unconfirmed_types, item->channel.ptr + outbox->prefix_length,
+                           item->channel.length - outbox->prefix_length, item->accepted_ms, 0,
+                           item->local);
+}
+
+static void forget_unconfirmed(struct evb_outbox *outbox)
+{
+    outbox->unconfirmed = 0;
+    if (outbox->unconfirmed_types)
+        outbox->unconfirmed_types->count = 0;
+}
+
 void evb_outbox_confirm_master(struct evb_outbox *outbox)
 {
     outbox->confirmed_ms = evb_clock_rough_ms();
-    outbox->unconfirmed = 0;
+    forget_unconfirmed(outbox);
 }
 
 /* The accepted events that the outbox still holds are the newest. */
 void evb_outbox_doubt_master(struct evb_outbox *outbox)
 {
-    struct evb_drop drop = {EVB_DROP_DEMOTED, outbox->unconfirmed, .counted = true,
-                            .since_ms = outbox->confirmed_ms};
+    struct evb_lost_types *types = outbox->unconfirmed_types;
+    struct evb_drop drop = {EVB_DROP_DEMOTED, outbox->unconfirmed, .counted = true, .types = types};
+    for (int i = 0; types && i < types->count; i++)
+        types->type[i].last_ms = evb_clock_mono_ms();
     EVB_LIST_EACH(&outbox->items, node) {
         const struct evb_item *item = evb_item_of(node);
         if (!item->scripted && (item->state == EVB_ITEM_ACKED || item->state == EVB_ITEM_STORED))
             drop.events -= evb_outbox_at_risk(item);
     }
-    outbox->unconfirmed = 0;
     evb_drop(outbox->metrics, &drop);
+    forget_unconfirmed(outbox);
 }
