@@ -309,7 +309,13 @@ static void begin(evbus_sub *sub)
     look_at(durable, false);
 }
 
-static const struct evb_replay_holder holder = {.begin = begin};
+static const char *start_field(const evbus_sub *sub, struct evb_buf *name)
+{
+    evb_buf_printf(name, "begun");
+    return durable_of(sub)->key;
+}
+
+static const struct evb_replay_holder holder = {.begin = begin, .start_field = start_field};
 
 static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
                 struct evb_progress *progress)
