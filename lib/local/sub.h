@@ -103,9 +103,8 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     /* With from= or full=lag: how many of the bus's own events it is known to lack; -1: it is not
      * behind. Loop only; may be NULL. */
     int64_t (*unread)(const evbus_sub *sub);
-    /* Loop only: it catches up on the time before its creation, so the drops that publishers have
-     * recorded since this server time concern it (drop_gap.h); 0: it does not. */
-    int64_t drops_since_ms;
+    /* Loop only, owned by drop_gap.c: its start in each partition; NULL: at its creation. */
+    struct evb_drop_start *drop_starts;
     bool feeds_group;           /* loop only: it is the internal reader of a pattern group */
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;

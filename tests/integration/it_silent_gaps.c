@@ -199,24 +199,60 @@ START_TEST(reconnecting_subscriber_gets_the_gap)
 }
 END_TEST
 
-/* Writes a record of a loss five minutes ago. */
-static void plant_record(void)
+static long long now_ms(void)
+{
+    return now_wall_us() / 1000;
+}
+
+/* Records only now a loss that ended at `to_ms`. */
+static void plant_record(long long to_ms)
 {
     char line[100];
-    long long now_ms = now_wall_us() / 1000;
-    snprintf(line, sizeof line, "%lld %lld %lld - t.a\n", now_ms, now_ms - 301000, now_ms - 300000);
+    snprintf(line, sizeof line, "%lld %lld %lld - t.a\n", now_ms(), to_ms - 1000, to_ms);
     ck_assert_int_eq(server_command(server, "HSET " STATE " dropped %s", line), 1);
+}
+
+static bool has_passed(void *ms)
+{
+    return now_ms() > *(long long *)ms;
+}
+
+/* Moves the subscriber's position past `ms`, and ends it. */
+static void pass_and_close(long long ms)
+{
+    ck_assert(until(has_passed, &ms, SOON));
+    bus_publish(publisher.bus, "t.b", "1");
+    expect_count(&subscriber.events, 1, SOON);
+    close_peer(&subscriber);
+}
+
+static void resume(const char *options)
+{
+    open_peer(&subscriber, "sub", NULL, NULL);
+    subscribe(&subscriber, "t.*", options);
 }
 
 START_TEST(restarted_subscriber_gets_the_gap)
 {
-    start(NULL, NULL);
+    start("outbox.age", "20ms");
     subscribe(&subscriber, "t.*", kinds[_i]);
     close_peer(&subscriber);
-    plant_record();
-    open_peer(&subscriber, "sub", NULL, NULL);
-    subscribe(&subscriber, "t.*", kinds[_i]);
-    expect_only(&subscriber, kinds[_i] ? "dropped t.*," : "");
+    lose("t.a");
+    resume(kinds[_i]);
+    expect_only(&subscriber, kinds[_i] ? "dropped t.a," : "");
+    stop();
+}
+END_TEST
+
+START_TEST(loss_is_recorded_after_the_checkpoint_has_passed_it)
+{
+    start(NULL, NULL);
+    subscribe(&subscriber, "t.*", kinds[_i + 1]);
+    long long lost_ms = now_ms() + 1;
+    pass_and_close(lost_ms + 200);
+    plant_record(lost_ms);
+    resume(kinds[_i + 1]);
+    expect_only(&subscriber, "dropped t.a,");
     stop();
 }
 END_TEST
@@ -224,9 +260,64 @@ END_TEST
 START_TEST(new_subscriber_gets_no_gap)
 {
     start(NULL, NULL);
-    plant_record();
+    plant_record(now_ms() - 300000);
     subscribe(&subscriber, "t.*", kinds[_i]);
     expect_only(&subscriber, "");
+    stop();
+}
+END_TEST
+
+START_TEST(later_subscriber_gets_no_gap_after_a_restart)
+{
+    start(NULL, NULL);
+    subscribe(&subscriber, "t.*", kinds[_i % KINDS]);
+    if (_i < KINDS)
+        close_peer(&subscriber);
+    else
+        pass_and_close(0);
+    plant_record(now_ms() - 300000);
+    resume(kinds[_i % KINDS]);
+    expect_only(&subscriber, "");
+    stop();
+}
+END_TEST
+
+static const struct {
+    const char *options, *gaps;
+} starts[] = {{"from=20m", "dropped t.a,"},           {"from=5m", ""},
+              {"durable=d from=20m", "dropped t.a,"}, {"durable=d from=5m", ""},
+              {"leader=l from=20m", "dropped t.a,"},  {"leader=l from=5m", ""}};
+
+START_TEST(option_from_is_the_start)
+{
+    start(NULL, NULL);
+    subscribe(&subscriber, "t.*", starts[_i].options);
+    pass_and_close(0);
+    plant_record(now_ms() - 600000);
+    resume(starts[_i].options);
+    expect_only(&subscriber, starts[_i].gaps);
+    stop();
+}
+END_TEST
+
+static const char *const start_fields[][2] = {{"evbus:durable:{0}:d", "begun"},
+                                              {"evbus:leader:{0}:l", "begun:t.a"},
+                                              {"evbus:group:{0}", "(begun) g:evbus:events:t.a"}};
+
+/* Version 0.4.0 stores no start, and one in the future shows that the clock was set back. */
+START_TEST(unknown_start_hides_no_loss)
+{
+    const char *options = kinds[_i / 2 + 1], *const *at = start_fields[_i / 2];
+    start(NULL, NULL);
+    subscribe(&subscriber, "t.a", options);
+    close_peer(&subscriber);
+    ck_assert_int_eq(server_command(server, "HDEL %s %s", at[0], at[1]), 1);
+    if (_i % 2)
+        server_command(server, "HSET %s %s %lld", at[0], at[1], now_ms() + 3600000);
+    plant_record(now_ms() - 300000);
+    open_peer(&subscriber, "sub", NULL, NULL);
+    subscribe(&subscriber, "t.a", options);
+    expect_only(&subscriber, "dropped t.a,");
     stop();
 }
 END_TEST
@@ -254,25 +345,67 @@ START_TEST(own_ttl_or_report_is_no_gap)
 }
 END_TEST
 
-static int publish_follow_ups(evbus_sub *sub, evbus_event *event, void *count)
+static int publish_follow_ups(evbus_sub *sub, evbus_event *event, void *user)
 {
-    (void)sub, (void)event;
-    for (int i = 0; i < *(int *)count; i++)
+    (void)sub, (void)event, (void)user;
+    for (int i = 0; i < 100; i++)
         evbus_publish(publisher.bus, "t.a", "1");
     return 0;
 }
 
-/* The job is not redelivered, because it would overflow the outbox again. */
+/* The start of the newest line of the record. */
+static long long recorded_from_ms(void)
+{
+    long long from_ms = 0;
+    char *text = server_text(server, "HGET " STATE " dropped");
+    ck_assert_int_eq(sscanf(text, "%*d %lld", &from_ms), 1);
+    free(text);
+    return from_ms;
+}
+
+/* The input is not redelivered, because it would overflow the outbox again. */
 START_TEST(follow_ups_beyond_the_outbox_are_a_gap)
 {
-    static int count = 100;
+    char options[40];
     start("outbox.events", "4");
     subscribe(&subscriber, "t.a", NULL);
-    expect_subscribed(
-        bus_subscribe(publisher.bus, "job", "group=g deliver=loop", publish_follow_ups, &count),
-        NULL);
+    subscribe(&publisher, "t.a", NULL);
+    snprintf(options, sizeof options, "%s deliver=loop", kinds[_i + 1]);
+    expect_subscribed(bus_subscribe(publisher.bus, "job", options, publish_follow_ups, NULL), NULL);
+    long long subscribed_ms = now_ms(), later_ms = subscribed_ms + 1500;
+    ck_assert(until(has_passed, &later_ms, SOON)); /* a record starts a second early */
     bus_publish(subscriber.bus, "job", "1");
     expect_gaps(&subscriber, "dropped t.a,", true);
+    ck_assert_int_gt(recorded_from_ms(), subscribed_ms);
+    expect_only(&publisher, ""); /* it has delivered the events locally */
+    stop();
+}
+END_TEST
+
+/* The other server never answers, so this one keeps its data. */
+START_TEST(demotion_is_a_gap_for_the_unstored_types)
+{
+    if (server_skip_in_cluster("a Cluster has no REPLICAOF"))
+        return;
+    start(NULL, NULL);
+    struct server *other = server_plan(true, NULL);
+    server_run(other);
+    server_stop(other);
+    bus_end(publisher.bus);
+    bus_end(subscriber.bus);
+    subscriber.bus = NULL;
+    publisher.bus = server_bus(server, "history.exclude", "t.*", "redis.ping.interval", "10m",
+                               "failover.window", "0", NULL);
+    expect_connected(publisher.bus, SOON);
+    bus_publish(publisher.bus, "t.a", "1");
+    ck_assert_int_eq(evbus_flush(publisher.bus, suite_patience(SOON)), 0);
+    server_command(server, "REPLICAOF 127.0.0.1 %d", other->port);
+    bus_publish(publisher.bus, "stored", "1");
+    expect_mode(publisher.bus, EVBUS_MODE_DEGRADED, SOON);
+    server_command(server, "REPLICAOF NO ONE");
+    ck_assert(until(is_recorded, " t.a\n", SOON));
+    ck_assert(!is_recorded(">"));
+    server_free(other);
     stop();
 }
 END_TEST
@@ -419,8 +552,13 @@ int main(int argc, char **argv)
     add(suite, "reconnecting", reconnecting_subscriber_gets_the_gap, 1);
     add(suite, "restarted", restarted_subscriber_gets_the_gap, KINDS);
     add(suite, "new", new_subscriber_gets_no_gap, KINDS);
+    add(suite, "late_record", loss_is_recorded_after_the_checkpoint_has_passed_it, KINDS - 1);
+    add(suite, "later", later_subscriber_gets_no_gap_after_a_restart, 2 * KINDS);
+    add(suite, "from", option_from_is_the_start, sizeof starts / sizeof *starts);
+    add(suite, "unknown_start", unknown_start_hides_no_loss, 2 * (KINDS - 1));
     add(suite, "own_ttl_or_report", own_ttl_or_report_is_no_gap, 1);
-    add(suite, "follow_ups", follow_ups_beyond_the_outbox_are_a_gap, 1);
+    add(suite, "follow_ups", follow_ups_beyond_the_outbox_are_a_gap, KINDS - 1);
+    add(suite, "demotion", demotion_is_a_gap_for_the_unstored_types, 1);
     add(suite, "bounded", record_is_bounded_and_covers_every_type, 1);
     add(suite, "malformed", malformed_or_old_record_is_replaced, 3);
     add(suite, "excluded", outage_is_a_gap_for_excluded_types, 1);

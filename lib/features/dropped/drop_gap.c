@@ -10,6 +10,7 @@
 #include "redis/shard/access.h"
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { LINES_MOST = 32 };
@@ -26,6 +27,14 @@ struct record {                 /* of a partition */
     int count;
     int64_t read_ms;  /* the barrier's stamp for which it was read */
     int64_t asked_ms; /* the same for the pending read; 0: none */
+};
+
+struct evb_drop_start {    /* of a subscription in a partition */
+    struct record *record; /* borrowed */
+    evbus_sub *sub;        /* borrowed; a reference while the start is being read */
+    bool known;
+    int64_t ms;       /* earlier drops do not concern it */
+    int64_t since_ms; /* an earlier process has reported the lines with an older stamp */
 };
 
 /* An array with an element for each partition; NULL: the bus has no history. */
@@ -51,6 +60,13 @@ static bool has_existed(const struct record *record, const struct line *line, co
            line->to_ms;
 }
 
+/* Whether the line is about the time between the subscription's start and its creation. */
+static bool precedes(const struct evb_drop_start *start, const struct line *line)
+{
+    return start->known && line->to_ms >= start->ms && line->stamp_ms >= start->since_ms &&
+           matches(line, start->sub) && !has_existed(start->record, line, start->sub);
+}
+
 static struct evb_gap gap_of(const struct line *line, const char *pattern)
 {
     return (struct evb_gap){
@@ -58,59 +74,122 @@ static struct evb_gap gap_of(const struct line *line, const char *pattern)
         pattern};
 }
 
-/* One gap for the whole bus, if the line concerns a subscription that existed at the time. */
+static void report_to_bus(const struct record *record, const struct line *line)
+{
+    struct evb_gap gap = gap_of(line, strchr(line->pattern, '>') ? NULL : line->pattern);
+    evb_recover_gap(record->part->bus, &gap);
+}
+
+/* False: the subscription does not take its own gaps. */
+static bool report_to_sub(const evbus_sub *sub, const struct line *line)
+{
+    struct evb_gap gap = gap_of(line, sub->entry->pattern);
+    if (sub->extra->missed)
+        sub->extra->missed(sub, &gap);
+    return sub->extra->missed != NULL;
+}
+
+/* One gap for the whole bus, however many subscriptions the line concerns. */
 static void report_line(const struct record *record, const struct line *line)
 {
     struct evb_walk walk = evb_registry_walk(&record->part->bus->registry);
-    struct evb_gap gap = gap_of(line, strchr(line->pattern, '>') ? NULL : line->pattern);
     bool any = walk.failed;
-    while (evb_walk_next(&walk))
-        any = any || (matches(line, walk.sub) && has_existed(record, line, walk.sub));
-    if (any)
-        evb_recover_gap(record->part->bus, &gap);
-}
-
-/* One gap for a subscription that catches up, for the first `count` lines. */
-static void report_earlier(const struct record *record, int count, const evbus_sub *sub)
-{
-    struct evb_gap gap = gap_of(&(struct line){.from_ms = INT64_MAX}, sub->entry->pattern);
-    for (int i = 0; i < count; i++) {
-        const struct line *line = &record->lines[i];
-        if (line->stamp_ms < sub->extra->drops_since_ms || !matches(line, sub) ||
-            has_existed(record, line, sub))
-            continue;
-        gap.from_ms = line->from_ms < gap.from_ms ? line->from_ms : gap.from_ms;
-        gap.to_ms = line->to_ms > gap.to_ms ? line->to_ms : gap.to_ms;
+    while (evb_walk_next(&walk)) {
+        const struct evb_drop_start *starts = walk.sub->extra->drop_starts;
+        if (starts && precedes(&starts[record->part->number], line))
+            any = !report_to_sub(walk.sub, line) || any;
+        else
+            any = any || (matches(line, walk.sub) && has_existed(record, line, walk.sub));
     }
-    if (gap.to_ms && sub->extra->missed)
-        sub->extra->missed(sub, &gap);
-    else if (gap.to_ms)
-        evb_recover_gap(record->part->bus, &gap);
+    if (any)
+        report_to_bus(record, line);
 }
 
-/* Reports the first `count` lines. */
-static void report_new(const struct record *record, int count)
+/* ---- the start of a subscription ---- */
+
+static void set_start(struct evb_drop_start *start, int64_t ms)
 {
-    for (int i = count - 1; i >= 0; i--)
-        report_line(record, &record->lines[i]);
-    struct evb_walk walk = evb_registry_walk(&record->part->bus->registry);
-    while (evb_walk_next(&walk))
-        if (walk.sub->extra->drops_since_ms)
-            report_earlier(record, count, walk.sub);
+    const struct record *record = start->record;
+    start->known = true;
+    start->ms = ms;
+    for (int i = record->count - 1; i >= 0; i--)
+        if (precedes(start, &record->lines[i]) && !report_to_sub(start->sub, &record->lines[i]))
+            report_to_bus(record, &record->lines[i]);
+}
+
+/* Returns `spare` without memory: then only the drops that are known already get reported. */
+static struct evb_drop_start *add_start(struct evb_partition *part, evbus_sub *sub,
+                                        struct evb_drop_start *spare)
+{
+    struct evb_drop_start **all = &sub->extra->drop_starts;
+    if (!*all)
+        *all = evb_calloc((size_t)part->bus->partition->count, sizeof **all);
+    struct evb_drop_start *start = *all ? &(*all)[part->number] : spare;
+    *start = (struct evb_drop_start){.record = &(*records_of(part->bus))[part->number], .sub = sub};
+    return start;
+}
+
+/* A past time that lies in the future is from before the server's clock was set back. It cannot be
+ * compared with the record, and so excludes nothing. */
+static int64_t past_ms(const struct evb_drop_start *start, uint64_t ms)
+{
+    const struct evb_recovery *recovery = evb_redis_recovery(&start->record->part->redis);
+    return ms <= (uint64_t)evb_server_clock_now_ms(&recovery->clock) ? (int64_t)ms : 0;
+}
+
+static void on_start_read(const struct evb_reply *reply, void *user)
+{
+    struct evb_drop_start *start = user;
+    bool found = evb_reply_fits(reply, "$");
+    if (reply || evb_bus_is_open(start->record->part->bus))
+        set_start(start, found ? past_ms(start, strtoull(reply->text, NULL, 10)) : 0);
+    evb_sub_unref(start->sub);
+}
+
+/* After a failure, the start is unknown to later processes. */
+static void on_start_saved(const struct evb_reply *reply, void *user)
+{
+    (void)reply, (void)user;
+}
+
+void evb_drop_gap_begin(struct evb_partition *part, evbus_sub *sub, uint64_t start_ms,
+                        struct evb_start_field field)
+{
+    struct evb_drop_start spare;
+    if (!*records_of(part->bus))
+        return;
+    if (field.key && field.name) {
+        struct evb_args args = {0};
+        EVB_WORDS(&args.keys, field.key);
+        EVB_WORDS(&args.values, field.name, EVB_NUMBER((int64_t)start_ms));
+        evb_redis_run(&part->redis, EVB_SCRIPT_START, &args, on_start_saved, NULL);
+    }
+    struct evb_drop_start *start = add_start(part, sub, &spare);
+    set_start(start, past_ms(start, start_ms));
 }
 
 /* An earlier process may have passed a drop and ended before its next heartbeat, so a position
- * counts as two heartbeats older. */
-void evb_drop_gap_catch_up(struct evb_partition *part, evbus_sub *sub, struct evb_position at)
+ * counts as two heartbeats older. A position with the number 0 is only a time. */
+void evb_drop_gap_resume(struct evb_partition *part, evbus_sub *sub, struct evb_position at,
+                         struct evb_start_field field)
 {
-    const struct record *all = *records_of(part->bus);
-    int64_t *since_ms = &sub->extra->drops_since_ms;
-    int64_t ms = at.ms < INT64_MAX ? (int64_t)at.ms : INT64_MAX;
-    ms -= at.n ? 2 * evb_redis_settings(&part->redis)->ping_interval_ms : 0;
-    if (!*since_ms || ms < *since_ms)
-        *since_ms = ms > 0 ? ms : 1;
-    if (all)
-        report_earlier(&all[part->number], all[part->number].count, sub);
+    const char *words[] = {"HGET", field.key, field.name, NULL};
+    struct evb_drop_start spare;
+    if (!*records_of(part->bus))
+        return;
+    struct evb_drop_start *start = add_start(part, sub, &spare);
+    start->since_ms =
+        past_ms(start, at.ms) - (at.n ? 2 * evb_redis_settings(&part->redis)->ping_interval_ms : 0);
+    if (start != &spare && field.key && field.name &&
+        evb_redis_send(&part->redis, words, on_start_read, start))
+        evb_sub_ref(sub);
+    else
+        set_start(start, 0);
+}
+
+static void free_starts(evbus_sub *sub)
+{
+    evb_free(sub->extra->drop_starts);
 }
 
 /* ---- reading ---- */
@@ -142,8 +221,8 @@ static void replace(struct record *record, struct line *lines, int count)
     evb_free(record->lines);
     record->lines = lines;
     record->count = count;
-    if (fresh > 0)
-        report_new(record, fresh);
+    while (fresh > 0)
+        report_line(record, &lines[--fresh]);
 }
 
 /* After a failure, the next heartbeat reads again. */
@@ -211,4 +290,5 @@ const struct evb_feature evb_feature_history_gaps = {.state = sizeof(struct reco
                                                      .open = open_records,
                                                      .free = free_records,
                                                      .link_up = on_link_up,
-                                                     .heartbeat = look};
+                                                     .heartbeat = look,
+                                                     .detach = free_starts};

@@ -4,9 +4,24 @@
 #include "bus/partition.h"
 #include "local/sub.h"
 
-/* The subscription catches up from `at` in this partition, so drops from before its creation
- * concern it too. Reports those that are known, and others when they are recorded. Call it once.
- * A position with the number 0 is only a time. */
-void evb_drop_gap_catch_up(struct evb_partition *part, evbus_sub *sub, struct evb_position at);
+/*
+ * A drop concerns a subscription if it ended at or after the subscription's start. That is its
+ * creation, unless one of these calls gives an earlier start, once for each partition. They report
+ * the drops that are known; others are reported when they are recorded. Times are the server's.
+ */
+
+/* The field of a hash in Redis that keeps the start across restarts. Both are borrowed for the
+ * call; if one is NULL, the start is not kept. */
+struct evb_start_field {
+    const char *key, *name;
+};
+
+/* A new subscription starts at `start_ms`, which is not in the future. */
+void evb_drop_gap_begin(struct evb_partition *part, evbus_sub *sub, uint64_t start_ms,
+                        struct evb_start_field field);
+/* The subscription continues an earlier one at `at`. If the start of that one is unknown, any drop
+ * that it may not have reported concerns this one. */
+void evb_drop_gap_resume(struct evb_partition *part, evbus_sub *sub, struct evb_position at,
+                         struct evb_start_field field);
 
 #endif

@@ -1,5 +1,6 @@
 /* group_announce.c - registers a group in Redis, and reports what Redis has lost. Loop only. */
 #include "features/group/group_announce.h"
+#include "base/alloc.h"
 #include "base/clock.h"
 #include "bus/recover.h"
 #include "features/dropped/drop_gap.h"
@@ -129,6 +130,19 @@ void evb_group_set_paused(struct evb_group *group, bool paused)
     evb_group_send_soon(group->all);
 }
 
+/* join.lua has stored when the group began. */
+static void watch_drops(struct evb_group *group, struct evb_position delivered)
+{
+    struct evb_buf buf = {0};
+    evb_buf_printf(&buf, "(begun) %s:%s", group->name.group, group->name.channel);
+    char *name = evb_buf_take(&buf);
+    evb_drop_gap_resume(
+        group->all->part, evb_member_at(group->members.next)->sub,
+        (struct evb_position){delivered.ms, 1},
+        (struct evb_start_field){group->all->wire.stream->keys[EVB_KEY_GROUPS], name});
+    evb_free(name);
+}
+
 static void stand(struct evb_group *group, const struct evb_reply *reply)
 {
     struct evb_reply *const *item = reply->item;
@@ -145,8 +159,7 @@ static void stand(struct evb_group *group, const struct evb_reply *reply)
     if (pending > 0) /* jobs that await a retry are pending, too */
         evb_retry_expect(group, 0);
     if (!group->announce.stood_us && item[EXISTED]->integer && !evb_list_empty(&group->members))
-        evb_drop_gap_catch_up(group->all->part, evb_member_at(group->members.next)->sub,
-                              (struct evb_position){entry_id(item[DELIVERED]).ms, 1});
+        watch_drops(group, entry_id(item[DELIVERED]));
     group->announce.stood_us = evb_clock_us();
     memcpy(group->name.epoch, group->all->wire.stream->facts.epoch, sizeof group->name.epoch);
     evb_grouped_add(evb_redis_groups(group->all->redis), group->name.channel, group->name.group);

@@ -330,6 +330,25 @@ static const struct evb_progress_hooks progress_hooks = {stop_reading, has_bus_e
 
 /* ---- advancing the state ---- */
 
+/* `resumes`: it continues an earlier subscription, from a checkpoint or a reported position. */
+static void watch_drops(struct evb_replay *replay, bool resumes)
+{
+    struct evb_position at = replay->progress.cursor.at;
+    struct evb_buf buf = {0};
+    bool is_kept = replay->holder && replay->holder->start_field;
+    const char *key = is_kept ? replay->holder->start_field(replay->sub, &buf) : NULL;
+    char *name = key ? evb_buf_take(&buf) : NULL;
+    struct evb_start_field field = {key, name};
+    uint64_t now_ms = (uint64_t)evb_server_clock_now_ms(&evb_replay_recovery(replay)->clock);
+    bool is_time = replay->from.kind == EVB_MOMENT_NOW || replay->from.kind == EVB_MOMENT_TIME;
+    if (resumes)
+        evb_drop_gap_resume(replay->part, replay->sub, at, field);
+    else
+        evb_drop_gap_begin(replay->part, replay->sub, is_time && at.ms > now_ms ? now_ms : at.ms,
+                           field);
+    evb_free(name);
+}
+
 static void seek(struct evb_replay *replay)
 {
     static const char evicted[] = "Redis has evicted the checkpoint, so the subscription starts as "
@@ -347,9 +366,9 @@ static void seek(struct evb_replay *replay)
         evb_resumable_check_start(replay);
     if (progress->checkpoints && (!asked || replay->from.kind == EVB_MOMENT_NOW))
         evb_replay_check_time(replay);
-    if (replay->planned && !replay->has_sought && (!asked || replay->from.kind != EVB_MOMENT_NOW) &&
-        (progress->checkpoints || !replay->latest))
-        evb_drop_gap_catch_up(replay->part, replay->sub, progress->cursor.at);
+    if (replay->planned && !replay->has_sought && (progress->checkpoints || !replay->latest))
+        watch_drops(replay,
+                    !asked || (replay->bookmark && replay->from.kind == EVB_MOMENT_POSITION));
     replay->has_sought = true;
     if (progress->checkpoints && asked)
         evb_bus_progress(bus_of(replay)); /* there is a first checkpoint to save */

@@ -45,7 +45,7 @@ if refusal then return refusal end
 --@include group/includes/downtime.lua
 --@include includes/eviction.lua
 --@include group/includes/purge_mark.lua
-local paused, _, missed, lost, removed, ttl = fields_of_group(name, channel)
+local paused, _, missed, lost, removed, ttl, begun = fields_of_group(name, channel)
 
 -- A guest's default yields to the stored group.ttl. Earlier releases store none, so the end is never brought forward.
 local function end_of_group(till)
@@ -61,6 +61,7 @@ end
 local function register()
   local groups, till = other_groups(registry, name, channel)
   if not till then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
+  if not till and not known_epoch then redis.call('HSET', registry, begun, whole(now)) end -- else it is refilled
   groups[#groups + 1] = name .. '=' .. whole(end_of_group(till))
   redis.call('HSET', registry, '', '1', channel, table.concat(groups, ' '))
   return till ~= false

@@ -5,11 +5,11 @@
 
 -- The fields for a group's pause and backlog limit (control.lua), the events that it missed (backfill.lua), the
 -- time of its last loss (join.lua), the newest entry that was removed before its delivery (control_job.lua), and its
--- group.ttl (join.lua).
+-- group.ttl and the time at which it began (join.lua).
 local function fields_of_group(name, channel)
   local suffix = name .. ':' .. channel
   return '(paused) ' .. suffix, '(limit) ' .. suffix, '(missed) ' .. suffix, '(lost) ' .. suffix,
-         '(removed) ' .. suffix, '(ttl) ' .. suffix
+         '(removed) ' .. suffix, '(ttl) ' .. suffix, '(begun) ' .. suffix
 end
 
 -- Returns "group=until" of each other group of the channel, and this group's end, or false if it is not registered.
