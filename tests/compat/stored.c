@@ -574,16 +574,20 @@ END_TEST
 
 /* ---- the additions of 0.4.0 ---- */
 
-/* The subscriber is not running while the publisher's outbox overflows. */
+/* One version creates the subscription and records an overflow while that is not running. The other
+ * resumes it, with or without a stored start. */
 START_TEST(losses_of_a_publisher)
 {
+    static const char *const subs[] = {"sub saved ok task durable=reports",
+                                       "sub lead ok task leader=chief", "sub job ok task group=g"};
+    static const char *const names[] = {"saved", "lead", "job"};
     struct child publisher, subscriber;
-    setup(_i, false);
+    setup(_i / 3, false);
     start(&publisher, first_kind, "outbox.events=5");
-    start(&subscriber, second_kind, "");
-    tell(&subscriber, "sub saved ok task durable=reports");
+    start(&subscriber, first_kind, "");
+    tell(&subscriber, "%s", subs[_i % 3]);
     tell(&publisher, "publish task 1 1 0");
-    expect_once(&subscriber, NULL, "saved", 1, 1);
+    expect_once(&subscriber, NULL, names[_i % 3], 1, 1);
     finish(&subscriber);
     set_running(false);
     tell(&publisher, "offline");
@@ -594,9 +598,10 @@ START_TEST(losses_of_a_publisher)
 
     start(&subscriber, second_kind, "");
     tell(&subscriber, "sub gap ok evbus.gap");
-    tell(&subscriber, "sub saved ok task durable=reports");
+    tell(&subscriber, "%s", subs[_i % 3]);
     const char *gap = await_last(&subscriber, "gap");
-    ck_assert_msg(strstr(gap, "\"cause\":\"dropped\"") != NULL, "%s", gap);
+    ck_assert_msg(strstr(gap, "\"cause\":\"dropped\"") && strstr(gap, "\"pattern\":\"task\""), "%s",
+                  gap);
     finish(&subscriber);
     teardown();
 }
@@ -685,7 +690,7 @@ int main(int argc, char **argv)
         add(suite, "outbox_file_delays", outbox_file_delays, 2);
     }
     if (release_is_at_least("41ab2322")) {
-        add(suite, "losses_of_a_publisher", losses_of_a_publisher, 2);
+        add(suite, "losses_of_a_publisher", losses_of_a_publisher, 6);
         add(suite, "checkpoint_index", checkpoint_index, 2);
         add(suite, "claims_by_digest", claims_by_digest, 2);
     }
