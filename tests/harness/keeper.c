@@ -355,7 +355,7 @@ static char *on_eval(char **word, int count, void *user)
     size_t length;
     if (keys >= 1 && strstr(word[2 + keys], "later:")) /* publish_due.lua: no event is scheduled */
         return strdup("*6\r\n:-1\r\n:0\r\n:0\r\n$0\r\n\r\n$0\r\n\r\n*0\r\n");
-    if (keys == 1) /* record_drops.lua */
+    if (keys == 1) /* record_drops.lua, save_start.lua */
         return strdup(":1\r\n");
     FILE *out = open_memstream(&reply, &length);
     ck_assert(out && keys >= 2 && keys != 4);

@@ -1,6 +1,7 @@
 /* it_silent_gaps.c - losses that leave no hole in the history are reported as gaps too: events that
  * a publisher drops, events that are never stored, and evicted checkpoints. */
 #include "fixtures/acl.h"
+#include "harness/cluster.h"
 
 #define STATE     "evbus:history:{0}:state"
 #define WITNESSES "evbus:history:{0}:checkpoints"
@@ -322,6 +323,63 @@ START_TEST(unknown_start_hides_no_loss)
 }
 END_TEST
 
+static void open_sharded(struct peer *peer, const struct cluster *cluster)
+{
+    *peer = (struct peer){.lock = PTHREAD_MUTEX_INITIALIZER};
+    peer->bus = bus_with("redis.url", cluster->url, "cluster.patterns", "yes", "lease.ttl", "10m",
+                         "redis.ping.interval", "200ms", "redis.ping.timeout", "60s",
+                         "redis.connect.timeout", "60s", "outbox.events", "1", "outbox.full",
+                         "drop-newest", NULL);
+    bus_subscribe(peer->bus, "evbus.gap", NULL, on_gap, peer);
+    expect_connected(peer->bus, SOON);
+}
+
+static int publish_two(evbus_sub *sub, evbus_event *event, void *type)
+{
+    (void)sub, (void)event;
+    for (int i = 0; i < 2; i++)
+        evbus_publish(publisher.bus, type, "1");
+    return 0;
+}
+
+/* A handler on the loop overflows the outbox, so there is exactly one drop. */
+static void lose_sharded(const struct cluster *cluster, char *type)
+{
+    open_sharded(&publisher, cluster);
+    bus_subscribe(publisher.bus, "go", "deliver=loop scope=local", publish_two, type);
+    evbus_event *event = evbus_event_new("go");
+    ck_assert_int_gt(evbus_publish_event(publisher.bus, event, EVBUS_LOCAL_ONLY), 0);
+    evbus_event_unref(event);
+    expect_stat(publisher.bus, "evicted", 1, SOON);
+    evbus_close(publisher.bus, suite_patience(SOON)); /* it reports the drop */
+    bus_end(publisher.bus);
+}
+
+/* One loss precedes the subscription, and one occurs before its restart. */
+START_TEST(start_counts_in_a_sharded_cluster)
+{
+    static const char *const rows[][3] = {{"t.a", "durable=d", "dropped t.a,"},
+                                          {"t.a", "leader=l", "dropped t.a,"},
+                                          {"t.a", "group=g", "dropped t.a,"},
+                                          {"t.*", "from=20m", "dropped t.a,dropped t.a,"}};
+    struct cluster cluster;
+    cluster_start(&cluster, 2, false);
+    lose_sharded(&cluster, "t.a");
+    long long later_ms = now_ms() + 500;
+    ck_assert(until(has_passed, &later_ms, SOON));
+    open_sharded(&subscriber, &cluster);
+    subscribe(&subscriber, rows[_i][0], rows[_i][1]);
+    close_peer(&subscriber);
+    lose_sharded(&cluster, "t.a");
+    open_sharded(&subscriber, &cluster);
+    subscribe(&subscriber, rows[_i][0], rows[_i][1]);
+    expect_gaps(&subscriber, rows[_i][2], false);
+    close_peer(&subscriber);
+    ck_assert_str_eq(subscriber.gaps, rows[_i][2]);
+    cluster_free(&cluster);
+}
+END_TEST
+
 START_TEST(own_ttl_or_report_is_no_gap)
 {
     start("outbox.age", "20ms");
@@ -556,6 +614,7 @@ int main(int argc, char **argv)
     add(suite, "later", later_subscriber_gets_no_gap_after_a_restart, 2 * KINDS);
     add(suite, "from", option_from_is_the_start, sizeof starts / sizeof *starts);
     add(suite, "unknown_start", unknown_start_hides_no_loss, 2 * (KINDS - 1));
+    add(suite, "sharded", start_counts_in_a_sharded_cluster, 4);
     add(suite, "own_ttl_or_report", own_ttl_or_report_is_no_gap, 1);
     add(suite, "follow_ups", follow_ups_beyond_the_outbox_are_a_gap, KINDS - 1);
     add(suite, "demotion", demotion_is_a_gap_for_the_unstored_types, 1);
