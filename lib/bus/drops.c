@@ -341,6 +341,12 @@ int evb_drops_open(struct evbus *bus)
     return rc;
 }
 
+void evb_drops_track_unconfirmed(struct evb_partition *part, struct evb_lost_types *types)
+{
+    part->redis.outbox.unconfirmed_types = types;
+    part->redis.outbox.prefix_length = part->prefix_length;
+}
+
 void evb_drops_flush(struct evbus *bus)
 {
     for (int i = 0; bus->drops && i < 2 * LINES; i++)

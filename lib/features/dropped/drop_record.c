@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/drop.h"
 #include "base/err.h"
+#include "bus/drops.h"
 #include "features/features.h"
 #include "redis/shard/access.h"
 
@@ -158,8 +159,7 @@ static int open_notes(struct evbus *bus)
     EVB_PARTITIONS(bus, part) {
         all[part->number].part = part;
         pthread_mutex_init(&all[part->number].lock, NULL);
-        part->redis.outbox.unconfirmed_types = &all[part->number].unconfirmed;
-        part->redis.outbox.prefix_length = part->prefix_length;
+        evb_drops_track_unconfirmed(part, &all[part->number].unconfirmed);
     }
     return 0;
 }
@@ -168,7 +168,7 @@ static void free_notes(struct evbus *bus)
 {
     struct notes *all = *notes_of(bus);
     for (int i = 0; all && i < bus->partition->count; i++) {
-        all[i].part->redis.outbox.unconfirmed_types = NULL;
+        evb_drops_track_unconfirmed(all[i].part, NULL);
         pthread_mutex_destroy(&all[i].lock);
     }
     evb_free(all);
