@@ -301,6 +301,23 @@ START_TEST(option_from_is_the_start)
 }
 END_TEST
 
+/* A program that saves positions itself may have passed a loss before it was recorded. */
+START_TEST(position_may_continue_an_earlier_subscription)
+{
+    char options[48];
+    start(NULL, NULL);
+    bus_publish(publisher.bus, "t.b", "1");
+    ck_assert_int_eq(evbus_flush(publisher.bus, suite_patience(SOON)), 0);
+    char *last = server_text(server, "HGET " STATE " last");
+    snprintf(options, sizeof options, "from=%s", last);
+    free(last);
+    plant_record(now_ms() - 300000);
+    subscribe(&subscriber, "t.*", options);
+    expect_only(&subscriber, "dropped t.a,");
+    stop();
+}
+END_TEST
+
 static const char *const start_fields[][2] = {{"evbus:durable:{0}:d", "begun"},
                                               {"evbus:leader:{0}:l", "begun:t.a"},
                                               {"evbus:group:{0}", "(begun) g:evbus:events:t.a"}};
@@ -613,6 +630,7 @@ int main(int argc, char **argv)
     add(suite, "late_record", loss_is_recorded_after_the_checkpoint_has_passed_it, KINDS - 1);
     add(suite, "later", later_subscriber_gets_no_gap_after_a_restart, 2 * KINDS);
     add(suite, "from", option_from_is_the_start, sizeof starts / sizeof *starts);
+    add(suite, "position", position_may_continue_an_earlier_subscription, 1);
     add(suite, "unknown_start", unknown_start_hides_no_loss, 2 * (KINDS - 1));
     add(suite, "sharded", start_counts_in_a_sharded_cluster, 4);
     add(suite, "own_ttl_or_report", own_ttl_or_report_is_no_gap, 1);

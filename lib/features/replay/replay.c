@@ -330,7 +330,7 @@ static const struct evb_progress_hooks progress_hooks = {stop_reading, has_bus_e
 
 /* ---- advancing the state ---- */
 
-/* `resumes`: it continues an earlier subscription, from a checkpoint or a reported position. */
+/* `resumes`: it continues an earlier subscription, from a checkpoint or a saved position. */
 static void watch_drops(struct evb_replay *replay, bool resumes)
 {
     struct evb_position at = replay->progress.cursor.at;
@@ -367,8 +367,7 @@ static void seek(struct evb_replay *replay)
     if (progress->checkpoints && (!asked || replay->from.kind == EVB_MOMENT_NOW))
         evb_replay_check_time(replay);
     if (replay->planned && !replay->has_sought && (progress->checkpoints || !replay->latest))
-        watch_drops(replay,
-                    !asked || (replay->bookmark && replay->from.kind == EVB_MOMENT_POSITION));
+        watch_drops(replay, !asked || replay->from.kind == EVB_MOMENT_POSITION);
     replay->has_sought = true;
     if (progress->checkpoints && asked)
         evb_bus_progress(bus_of(replay)); /* there is a first checkpoint to save */
