@@ -39,7 +39,7 @@ class Fleet:
             return preloading(*libraries, clocks.LIBRARY) | variables | self.clocks[role].environment
         return preloading(*libraries) | variables
 
-    def start(self, role: str, commands: list[str] | None = None) -> None:
+    def launch(self, role: str) -> None:
         planned, folder = self.plan.roles[role], self.journal.folder
         self.starts[role] += 1
         name = self.name(role)
@@ -49,7 +49,11 @@ class Fleet:
         with open(folder / f"{name}.log", "ab") as log, open(folder / f"{name}.err", "ab") as errors:
             self.children[role] = spawn([str(self.programs[library]), *(f"{k}={v}" for k, v in settings.items())],
                                         folder, log, errors, self.environment(role))
-        self.send(role, *(planned.commands if commands is None else commands), "resume" if self.flowing else "pause")
+
+    def start(self, role: str, commands: list[str] | None = None) -> None:
+        self.launch(role)
+        commands = self.plan.roles[role].commands if commands is None else commands
+        self.send(role, *commands, "resume" if self.flowing else "pause")
         self.await_line(role, b" done resume\n" if self.flowing else b" done pause\n")
 
     def send(self, role: str, *commands: str) -> None:

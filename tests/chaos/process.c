@@ -6,8 +6,10 @@
  *   subscribe NAME PATTERN DELAY_MS ACTION QUEUE OPTIONS...
  *                 ACTION: none, relay (publish RELAY_TYPE), reply, flaky (fail some events),
  *                 job (fail some with reasons), hang (exceed timeout=), count (only log the id),
- *                 share (obey "slow") or
- *                 forwardN (publish N follow-ups, whose type ends in the next digit)
+ *                 share (obey "slow"),
+ *                 forwardN (publish N follow-ups, whose type ends in the next digit),
+ *                 letter (log the event that a dead letter stands for), or
+ *                 STEP,TYPE,FAN,BYTES,DEPTH (a step of tests/matrix; see struct step)
  *                 QUEUE: "-" for a handler, or the options of a queue, separated by commas; with
  *                 ack=explicit, the program's habits instead: return (some events), cancel (return
  *                 events at shutdown), handoff (another thread completes them) or none
@@ -20,6 +22,9 @@
  *                 KIND: pause (and resume, repeatedly), purge (also while paused) or limit (once)
  *   resume, pause
  *   burst TYPE    publishes BURST_EVENTS events at once
+ *   send TYPE FIRST COUNT
+ *                 publishes the items with these numbers
+ *   sweep TYPE ID cancels a scheduled event, and logs whether it was still waiting
  *   probe         each flow of events or requests publishes once
  *   figures       logs the metrics of groups
  *   groups        logs the figures of all groups in Redis
@@ -41,21 +46,36 @@
 #include <unistd.h>
 
 #define RELAY_TYPE "order.relayed"
+#define QUERY_TYPE "query.price"
 
 enum { MAX_SUBS = 40, MAX_FLOWS = 16, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
 enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4 };
 enum { MAX_THREADS = 10, MAX_BATCH = 16, RETURN_EVERY = 23, BURST_EVENTS = 20 };
-enum { FOLLOW_UP_BYTES = 1000 };
+enum { FOLLOW_UP_BYTES = 1000, ITEM_BYTES = 16, SOON_MS = 300, NEVER_MS = 3600000 };
+
+/*
+ * For item 7, a step publishes the items 7.0 to 7.(fan - 1), unless its input has `depth` dots
+ * already. It fails if a publish call fails. Kinds:
+ *   emit     only that
+ *   remind   schedules the items, and for each one more event, which it cancels
+ *   ask      first waits for the reply to a request
+ *   defer    the same without blocking; a job is settled by the reply's callback
+ */
+struct step {
+    char kind[8], type[32];
+    int fan, bytes, depth;
+};
 
 struct subscription {
-    char name[32], action[16];
+    char name[32], action[64];
+    struct step step;
     int delay_ms;
     bool confirmed, refused;
     evbus_sub *sub;
     evbus_queue *queue;
     pthread_t consumers[MAX_THREADS];
     int consumer_count;
-    bool explicit, returns, cancels, hands_off;
+    bool grouped, explicit, returns, cancels, hands_off;
     atomic_uint taken;
 };
 
@@ -233,6 +253,126 @@ static void reply_to(const evbus_event *request)
     evbus_event_unref(reply);
 }
 
+/* `cause` is needed only where the bus cannot know the input. */
+static int publish_item(const char *type, const char *item, int bytes, int delay_ms,
+                        const evbus_event *cause)
+{
+    evbus_event *event = new_event(type, (size_t)bytes);
+    require(!cause || evbus_event_set_cause(event, cause) == 0, "setting the cause");
+    evbus_event_set_attr(event, "item", item);
+    if (delay_ms)
+        evbus_event_set_delay(event, delay_ms);
+    record("item %s %s %s %d %ld %d", evbus_event_id(event), type, item, number_of(event) % KEYS,
+           syscall(SYS_gettid), delay_ms);
+    int result = evbus_publish_event(bus, event, 0);
+    record("published %s %d", evbus_event_id(event), result);
+    if (result < 0)
+        record("error %s", evbus_last_error());
+    else if (delay_ms == NEVER_MS)
+        cancel(event);
+    evbus_event_unref(event);
+    return result < 0 ? result : 0;
+}
+
+static void send_items(const char *words)
+{
+    char type[32], item[16];
+    int first, count;
+    require(sscanf(words, "%31s %d %d", type, &first, &count) == 3, words);
+    for (int number = first; number < first + count; number++) {
+        snprintf(item, sizeof item, "%d", number);
+        publish_item(type, item, ITEM_BYTES, 0, NULL);
+    }
+}
+
+static void sweep(const char *words)
+{
+    char type[32], id[64];
+    require(sscanf(words, "%31s %63s", type, id) == 2, words);
+    record("swept %s %d", id, evbus_cancel(bus, type, id, CLOSE_MS));
+}
+
+static int emit(const struct subscription *s, const evbus_event *input)
+{
+    const struct step *step = &s->step;
+    const char *parent = evbus_event_attr(input, "item");
+    const evbus_event *cause = s->explicit || !strcmp(step->kind, "defer") ? input : NULL;
+    bool reminds = !strcmp(step->kind, "remind");
+    int depth = 0, result = 0;
+    for (const char *letter = parent; *letter; letter++)
+        depth += *letter == '.';
+    for (int i = 0; i < step->fan && depth < step->depth && result == 0; i++) {
+        char item[64];
+        snprintf(item, sizeof item, "%s.%d", parent, i);
+        result = publish_item(step->type, item, step->bytes, reminds ? SOON_MS : 0, cause);
+        if (reminds && result == 0)
+            result = publish_item(step->type, "-", step->bytes, NEVER_MS, cause);
+    }
+    return result;
+}
+
+/* evbus_request(3) tells a program to repeat a request after these results. */
+static bool is_unanswered(int error)
+{
+    return error == EVBUS_ETIMEDOUT || error == EVBUS_ENORESPONDER;
+}
+
+static int ask(const struct subscription *s, const evbus_event *input)
+{
+    for (;; poll(NULL, 0, TICK_MS)) {
+        evbus_event *request = new_event(QUERY_TYPE, ITEM_BYTES);
+        evbus_event *reply = evbus_request(bus, request, 3000);
+        int error = reply ? 0 : evbus_last_code();
+        if (error)
+            record("error %s", evbus_last_error());
+        evbus_event_unref(request);
+        evbus_event_unref(reply);
+        if (!is_unanswered(error))
+            return error ? error : emit(s, input);
+    }
+}
+
+struct deferred {
+    const struct subscription *s;
+    evbus_event *input;
+};
+
+static void finish_deferred(struct deferred *deferred, int error)
+{
+    if (error)
+        record("error %s", evbus_last_error());
+    int result = error ? error : emit(deferred->s, deferred->input);
+    record("end %s %s %d", deferred->s->name, evbus_event_id(deferred->input), result);
+    if (deferred->s->grouped && result == 0)
+        evbus_event_ack(deferred->input);
+    else if (deferred->s->grouped)
+        evbus_event_nack(deferred->input, -1);
+    evbus_event_unref(deferred->input);
+    free(deferred);
+}
+
+static void on_deferred_reply(evbus_event *reply, int error, void *deferred)
+{
+    (void)reply;
+    if (is_unanswered(error)) {
+        evbus_event *request = new_event(QUERY_TYPE, ITEM_BYTES);
+        error = evbus_request_async(bus, request, "timeout=3s", on_deferred_reply, deferred);
+        evbus_event_unref(request);
+        if (!error)
+            return;
+    }
+    finish_deferred(deferred, error);
+}
+
+static int defer(const struct subscription *s, evbus_event *input)
+{
+    struct deferred *deferred = malloc(sizeof *deferred);
+    require(deferred, "allocating a request");
+    *deferred = (struct deferred){s, evbus_event_ref(input)};
+    on_deferred_reply(NULL, EVBUS_ENORESPONDER, deferred); /* sends the first request */
+    return s->grouped ? EVBUS_LATER : 0;
+}
+
 #ifndef RELEASED
 enum { HANG_MS = 1000, BACKLOG_LIMIT = 8, OFFER_MS = 100, OLD_OFFER = 15, MAX_OPERATORS = 2 };
 
@@ -390,6 +530,10 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
         record("counted %s", evbus_event_id(event));
         return 0;
     }
+    if (!strcmp(s->action, "letter")) {
+        record("letter %s", or_dash(evbus_event_attr(event, "dead.id")));
+        return 0;
+    }
     record("begin %s %s %s %s %s %d", s->name, evbus_event_id(event), evbus_event_type(event),
            or_dash(evbus_event_position(event)), or_dash(evbus_event_attr(event, "evbus.fence")),
            is_intact(event));
@@ -397,7 +541,11 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
         poll(NULL, 0, s->delay_ms);
     if (!strcmp(s->action, "job") || !strcmp(s->action, "hang"))
         return run_job(s, event);
-    if (!strcmp(s->action, "relay") && number % 3 == 0)
+    if (!strcmp(s->step.kind, "defer"))
+        return defer(s, event);
+    if (s->step.fan)
+        result = !strcmp(s->step.kind, "ask") ? ask(s, event) : emit(s, event);
+    else if (!strcmp(s->action, "relay") && number % 3 == 0)
         publish("event", RELAY_TYPE, 16);
     else if (!strncmp(s->action, "forward", strlen("forward")))
         forward(s, event);
@@ -514,9 +662,15 @@ static void subscribe(const char *words)
     int used = 0;
     require(sub_count < MAX_SUBS, "too many subscriptions");
     struct subscription *s = &subs[sub_count++];
-    require(sscanf(words, "%31s %31s %d %15s %79s %n", s->name, pattern, &s->delay_ms, s->action,
+    require(sscanf(words, "%31s %31s %d %63s %79s %n", s->name, pattern, &s->delay_ms, s->action,
                    queue, &used) == 5,
             words);
+    struct step *step = &s->step;
+    require(!strchr(s->action, ',') ||
+                sscanf(s->action, "%7[^,],%31[^,],%d,%d,%d", step->kind, step->type, &step->fan,
+                       &step->bytes, &step->depth) == 5,
+            words);
+    s->grouped = strstr(words, " group=");
     record("subscribe %s", words);
     if (!strcmp(queue, "-")) {
         s->sub = evbus_subscribe(bus, pattern, words + used, on_event, s);
@@ -661,6 +815,10 @@ static bool run_command(void)
         flowing = !strcmp(verb, "resume");
     else if (!strcmp(verb, "burst"))
         burst(line + used);
+    else if (!strcmp(verb, "send"))
+        send_items(line + used);
+    else if (!strcmp(verb, "sweep"))
+        sweep(line + used);
     else if (!strcmp(verb, "probe"))
         probe();
     else if (!strcmp(verb, "figures"))
