@@ -56,7 +56,7 @@ SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_he
 	it_addresses it_diagnosis it_doctor it_slow it_hostile it_guest_exit it_guest_races it_tool_guest it_workers_end test_script_trim \
 	it_backlog test_script_cost test_replay_last it_failover it_group_backlog it_replay it_outbox it_later \
 	it_chain it_sentinel it_claim_cluster it_discovery it_group_crash it_acl_restored
-SWEEP_SCRIPTS := install troubleshooting recipes chaos_rules
+SWEEP_SCRIPTS := install troubleshooting recipes chaos_rules matrix_rules
 SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
 # `make check` runs one short case of these sweeps.
 SAMPLES := it_failover/what_the_replicas_lack it_outbox/drop_oldest_keeps_exactly_the_newest it_replay/from_a_position \
@@ -105,7 +105,7 @@ check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-realtime
 
 # What .ci/run leaves out. One after the other, because their tests have deadlines; a failure does not stop the rest.
-RELEASE_CHECKS := check-compat check-packages check-servers
+RELEASE_CHECKS := check-compat check-packages check-servers check-matrix-triples
 check-release: | $(AFTER_DEPS)
 	+@failed=; for goal in $(RELEASE_CHECKS); do $(MAKE_ALL) $$goal || failed="$$failed $$goal"; done; \
 	[ -z "$$failed" ] || { echo "failed:$$failed" >&2; exit 1; }
@@ -173,6 +173,7 @@ include tests/bindings/languages.mk
 include tests/docs/migration/migration.mk
 include tests/compat/released/released.mk
 include tests/chaos/chaos.mk
+include tests/matrix/matrix.mk
 include tests/fuzz/fuzz.mk
 include tests/soak/scarce/scarce.mk
 include tests/variants/servers/servers.mk
