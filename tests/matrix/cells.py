@@ -50,6 +50,7 @@ FIXED = (
     "stages/durable/loop/publish-wait/slow-subscriber",  # skipped events
     "stages/group/loop/publish-wait/slow-subscriber",  # buried jobs
     "fan-out/group/workers/file-reject/none",  # buried jobs
+    "fan-out/claim/workers/file-reject/deploy",  # abandoned claims
     "stages/group/workers/defaults/redis-fills",  # a deadlock
     "crawler/group/workers/defaults/redis-fills",  # a deadlock
     "crawler/ordered/workers/defaults/redis-fills",  # a deadlock with a nearly empty outbox

@@ -62,6 +62,8 @@ class Application:
         self.settings = SCALE | SETTINGS[cell.settings]
         if first.step == "ask" and cell.delivery == "loop":
             first = replace(first, step="defer")
+        if cell.program == "fan-out":  # A whole wave runs at once, so the calls overlap also on a busy machine.
+            self.settings["workers"] = str(self.wave_size)
         if cell.circumstance == "kill":  # The only timers that must fire.
             self.settings |= {"group.reclaim": "3s", "lease.ttl": "6s" if "lease.ttl" in self.settings else "3s"}
         if cell.circumstance == "redis-fills":
