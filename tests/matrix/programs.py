@@ -42,7 +42,7 @@ class Stage:
 
 
 RESULTS = Stage(SINK, LAST)
-# The first events in each wave, and the stages. One call of fan-out fills 45% of the outbox.
+# The first events in each wave, and the stages. One call of fan-out fills nearly half of the outbox.
 PROGRAMS = {
     "one-shot": (20, [Stage("a", FIRST, 10, LAST), RESULTS]),
     "stages": (20, [Stage("a", FIRST, 10, SECOND, 6), Stage("a", SECOND, 1, LAST, size=16), RESULTS]),

@@ -76,6 +76,7 @@ def cancelled(result: int, still_waiting: int) -> Story:
 
 def check_verdicts() -> Iterator[Check]:
     dropped = "log 2 a.1: 1 event was dropped because the outbox was full"
+    again = f"begin first s:59 {FIRST} - - 1", "end first s:59 0"
     cases = [
         ("", Story("group").complete()),
         ("stalled", Story("group").publish().handle().forward().log("a.1", "tick 2 1 0")),
@@ -99,6 +100,8 @@ def check_verdicts() -> Iterator[Check]:
         ("repeated", Story("durable", circumstance="restart").complete().handle()),
         ("repeated", Story("plain", circumstance="kill").complete().handle()),
         ("", Story("group", circumstance="kill").complete().handle()),
+        ("", Story("plain", circumstance="kill").complete().log("a.2", *again)),
+        ("repeated", Story("group", circumstance="deploy").complete().log("a.2", *again)),
         ("overtaken", cancelled(0, 1)),
         ("uncancelled", cancelled(1, 1)),
         ("", cancelled(1, 0)),

@@ -115,9 +115,11 @@ class Judge:
         return circumstance == "deploy" and self.cell.delivery == "workers"
 
     def duplicates(self, stage: Stage) -> Iterator[Finding]:
+        """A plain subscription ends with its process. Its successor may get the same event from an outbox file."""
+        plain = self.application.kind_of(stage) == "plain"
         if not self.may_repeat(stage):
-            counts = Counter(call.event for call in self.calls(stage) if call.result == 0)
-            for event, count in counts.items():
+            counts = Counter((call.event, plain and call.process) for call in self.calls(stage) if call.result == 0)
+            for (event, _), count in counts.items():
                 if count > 1:
                     yield "repeated", f"{stage.name} handled {event} {count} times"
 
