@@ -237,6 +237,11 @@ static enum evb_fate fate_of(int outcome, int error)
                                              : EVB_FATE_UNCONFIRMED;
 }
 
+int64_t evb_outbox_interrupted_us(const struct evb_outbox *outbox)
+{
+    return atomic_load(&outbox->up) ? atomic_load(&outbox->resumed_us) : INT64_MAX;
+}
+
 static void release_input(struct evb_outbox *outbox, struct evb_item *item, enum evb_fate fate)
 {
     int64_t share = evb_account_share(outbox->account, item->size);
