@@ -9,8 +9,8 @@
 
 enum { REPORT_EVERY_MS = 1000, CLOSE_STALLED_MS = 2000, NO_MEMORY_MS = 100 };
 
-#define REDELIVERED_WITH_ROOM "will be redelivered when there is room, because the handler failed "
-#define FAILED_ALONE          "failed, and waiting for room would not help: one call published more than "
+#define RETURNS_WITH_ROOM "will be redelivered when there is room, because the handler failed "
+#define FAILED_ALONE      "failed, and waiting would not help: one call published more than "
 
 /* Raising a limit is the remedy that works on every thread; publish.wait does not on the loop. */
 static const char *const texts[EVB_FLOW_LOSSES] = {
@@ -26,9 +26,8 @@ static const char *const texts[EVB_FLOW_LOSSES] = {
     [EVB_FLOW_PREMATURE] = "counted as handled while still held by another thread, so a "
                            "crash can lose work and its follow-ups: take the events of a "
                            "durable subscription on one thread, or use ack=explicit",
-    [EVB_FLOW_OUTBOX_FULL] = REDELIVERED_WITH_ROOM "after a publish call overflowed the outbox",
-    [EVB_FLOW_BACKLOG_FULL] =
-        REDELIVERED_WITH_ROOM "after a publish call found a local backlog full",
+    [EVB_FLOW_OUTBOX_FULL] = RETURNS_WITH_ROOM "after a publish call overflowed the outbox",
+    [EVB_FLOW_BACKLOG_FULL] = RETURNS_WITH_ROOM "after a publish call found a local backlog full",
     [EVB_FLOW_OUTBOX_TOO_SMALL] =
         FAILED_ALONE "the outbox holds. Publish less in one call, or raise "
                      "outbox.events or outbox.bytes",
