@@ -355,6 +355,26 @@ START_TEST(handler_that_ignores_the_refusal_is_not_paused)
 }
 END_TEST
 
+static int ignore_refusal_and_fail(evbus_event *input)
+{
+    publish_some(input, 1);
+    return -1;
+}
+
+START_TEST(job_that_fails_for_its_own_reason_is_still_buried)
+{
+    work = ignore_refusal_and_fail;
+    start(workers[0], open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    send_inputs(0, 1);
+    expect_count(&calls, 1, SOON);
+    start_draining();
+    expect_stat(bus, "group_dead", 1, SOON);
+    stop();
+    ck_assert_int_eq(calls, 2);
+}
+END_TEST
+
 /* As the bindings that wait for room by themselves. */
 static int retry_and_fail(evbus_event *input)
 {
@@ -477,6 +497,7 @@ int main(int argc, char **argv)
     add(suite, "outage", overflow_in_an_outage_redelivers_the_input, 2 * KINDS);
     add(suite, "close", closing_leaves_the_inputs_to_the_next_process, KINDS);
     add(suite, "ignored", handler_that_ignores_the_refusal_is_not_paused, KINDS);
+    add(suite, "poison", job_that_fails_for_its_own_reason_is_still_buried, 1);
     add(suite, "retried", failure_after_a_successful_retry_uses_an_attempt, 1);
     add(suite, "alone", call_that_alone_overflows_the_outbox_is_not_repeated, 2);
     add(suite, "busy", call_that_alone_overflows_a_backlog_ends_in_busy_traffic, KINDS);
