@@ -159,13 +159,15 @@ struct tally {
     atomic_int count;
 };
 
-/* A new leader or durable subscription dates its start by an estimate of the server's clock. After
- * a slow reply, it may therefore also get the last events of the previous kind. */
+/* A new leader or durable subscription dates its start by an estimate of the server's clock, so
+ * it may get the last events of the previous kind. It must not get a poll: it has the history. */
 static int count_from_first(evbus_sub *sub, evbus_event *event, void *user)
 {
     struct tally *tally = user;
     (void)sub;
-    atomic_fetch_add(&tally->count, atoi(evbus_event_field(event, "n")) >= tally->first);
+    const char *number = evbus_event_field(event, "n");
+    ck_assert_msg(number != NULL, "%s: %s", evbus_event_type(event), evbus_event_data(event, NULL));
+    atomic_fetch_add(&tally->count, atoi(number) >= tally->first);
     return 0;
 }
 
@@ -197,6 +199,7 @@ START_TEST(shared_work)
         while (made)
             bus_unsubscribe(subs[--made]);
     }
+    ck_assert_int_eq(evbus_stat(to[0], "disconnects") + evbus_stat(to[1], "disconnects"), 0);
     for (int i = 0; i < TYPES; i++) {
         ck_assert_int_eq(evbus_claim(to[0], type_of(i), 60000, suite_patience(SOON)), 1);
         ck_assert_int_eq(evbus_claim(to[1], type_of(i), 60000, suite_patience(SOON)), 0);

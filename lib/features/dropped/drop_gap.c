@@ -162,7 +162,7 @@ void evb_drop_gap_begin(struct evb_partition *part, evbus_sub *sub, uint64_t sta
         struct evb_args args = {0};
         EVB_WORDS(&args.keys, field.key);
         EVB_WORDS(&args.values, field.name, EVB_NUMBER((int64_t)start_ms));
-        evb_redis_run(&part->redis, EVB_SCRIPT_START, &args, on_start_saved, NULL);
+        evb_redis_run(&field.part->redis, EVB_SCRIPT_START, &args, on_start_saved, NULL);
     }
     struct evb_drop_start *start = add_start(part, sub, &spare);
     set_start(start, past_ms(start, start_ms));
@@ -181,7 +181,7 @@ void evb_drop_gap_resume(struct evb_partition *part, evbus_sub *sub, struct evb_
     start->since_ms =
         past_ms(start, at.ms) - (at.n ? 2 * evb_redis_settings(&part->redis)->ping_interval_ms : 0);
     if (start != &spare && field.key && field.name &&
-        evb_redis_send(&part->redis, words, on_start_read, start))
+        evb_redis_send(&field.part->redis, words, on_start_read, start))
         evb_sub_ref(sub);
     else
         set_start(start, 0);

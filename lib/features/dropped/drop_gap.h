@@ -13,6 +13,7 @@
 /* The field of a hash in Redis that keeps the start across restarts. Both are borrowed for the
  * call; if one is NULL, the start is not kept. */
 struct evb_start_field {
+    struct evb_partition *part; /* that has the key; a leader's may not be that of its type */
     const char *key, *name;
 };
 

@@ -136,10 +136,10 @@ static void watch_drops(struct evb_group *group, struct evb_position delivered)
     struct evb_buf buf = {0};
     evb_buf_printf(&buf, "(begun) %s:%s", group->name.group, group->name.channel);
     char *name = evb_buf_take(&buf);
-    evb_drop_gap_resume(
-        group->all->part, evb_member_at(group->members.next)->sub,
-        (struct evb_position){delivered.ms, 1},
-        (struct evb_start_field){group->all->wire.stream->keys[EVB_KEY_GROUPS], name});
+    evb_drop_gap_resume(group->all->part, evb_member_at(group->members.next)->sub,
+                        (struct evb_position){delivered.ms, 1},
+                        (struct evb_start_field){
+                            group->all->part, group->all->wire.stream->keys[EVB_KEY_GROUPS], name});
     evb_free(name);
 }
 

@@ -309,8 +309,10 @@ static void begin(evbus_sub *sub)
     look_at(durable, false);
 }
 
-static const char *start_field(const evbus_sub *sub, struct evb_buf *name)
+static const char *start_field(const evbus_sub *sub, struct evb_buf *name,
+                               struct evb_partition **part)
 {
+    (void)part;
     evb_buf_printf(name, "begun");
     return durable_of(sub)->key;
 }

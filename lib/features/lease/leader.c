@@ -413,14 +413,18 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name, bo
     return evb_sub_add_stage(sub, &stage);
 }
 
-static const char *start_field(const evbus_sub *sub, struct evb_buf *name)
+static const char *start_field(const evbus_sub *sub, struct evb_buf *name,
+                               struct evb_partition **part)
 {
     struct evb_leader *leader = evb_leader_of(sub);
     const struct evb_lease *lease = atomic_load(&leader->lease);
     evb_buf_printf(name, "begun:%s", sub->entry->pattern);
     if (leader->member.number > 1)
         evb_buf_printf(name, " %d", leader->member.number);
-    return lease ? lease->key : NULL;
+    if (!lease)
+        return NULL;
+    *part = lease->part;
+    return lease->key;
 }
 
 static const struct evb_replay_holder holder = {

@@ -336,9 +336,10 @@ static void watch_drops(struct evb_replay *replay, bool resumes)
     struct evb_position at = replay->progress.cursor.at;
     struct evb_buf buf = {0};
     bool is_kept = replay->holder && replay->holder->start_field;
-    const char *key = is_kept ? replay->holder->start_field(replay->sub, &buf) : NULL;
+    struct evb_partition *part = replay->part;
+    const char *key = is_kept ? replay->holder->start_field(replay->sub, &buf, &part) : NULL;
     char *name = key ? evb_buf_take(&buf) : NULL;
-    struct evb_start_field field = {key, name};
+    struct evb_start_field field = {part, key, name};
     uint64_t now_ms = (uint64_t)evb_server_clock_now_ms(&evb_replay_recovery(replay)->clock);
     bool is_time = replay->from.kind == EVB_MOMENT_NOW || replay->from.kind == EVB_MOMENT_TIME;
     if (resumes)

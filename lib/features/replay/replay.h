@@ -13,8 +13,10 @@ struct evb_replay_holder {
     void (*begin)(evbus_sub *sub); /* the subscription is registered */
     /* A reference to the input that the handler gets instead of `event`; NULL: no memory. */
     evbus_event *(*view)(evbus_sub *sub, evbus_event *event);
-    /* Returns the hash that has the checkpoint, and writes the name of the field for the start. */
-    const char *(*start_field)(const evbus_sub *sub, struct evb_buf *name);
+    /* Returns the hash that has the checkpoint, and writes the name of the field for the start.
+     * Replaces `*part` if the hash is in another partition. */
+    const char *(*start_field)(const evbus_sub *sub, struct evb_buf *name,
+                               struct evb_partition **part);
     bool history_optional; /* a missing history is a gap only once a position is known */
 };
 
