@@ -18,11 +18,9 @@ struct evb_demand { /* what one event needs */
 
 /* A quick check. False: evb_backpressure_wait() has to decide. */
 bool evb_backpressure_is_clear(const struct evbus *bus, const struct evb_demand *demand);
-/* 0, EVBUS_EFULL, or EVBUS_ECLOSED. The caller has a reference to the bus. Sets *backlog, which
- * must be NULL, to a reference if the last obstacle was that subscription's backlog. */
+/* 0, EVBUS_EFULL, or EVBUS_ECLOSED. The caller has a reference to the bus. */
 int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
-                          const struct evb_demand *demand, bool may_wait, evbus_sub **backlog);
-struct evb_level evb_backpressure_measure(struct evb_obstacle obstacle);
+                          const struct evb_demand *demand, bool may_wait);
 void evb_backpressure_wake(struct evbus *bus); /* there may be room, or the bus is closing */
 
 #endif

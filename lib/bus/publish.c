@@ -20,7 +20,6 @@
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/json.h"
-#include "base/map.h"
 #include "base/pool.h"
 #include "bus/backpressure.h"
 #include "bus/deliver.h"
@@ -29,7 +28,6 @@
 #include "local/accumulator.h"
 #include "local/cause.h"
 #include "local/follow_up.h"
-#include "local/shortage.h"
 #include <string.h>
 
 /* ---- check ---- */
@@ -224,6 +222,12 @@ static enum evb_admission admit(struct evb_outbox *outbox, struct evb_publish *p
     return EVB_ADMIT;
 }
 
+static void note_refusal(const struct evbus *bus, struct evb_input *input, size_t size)
+{
+    if (input)
+        evb_input_refuse(input, evb_account_share(&bus->account, size));
+}
+
 /* Sets the route. 0, or an error: nothing is reserved. */
 static int reserve(struct evbus *bus, const evbus_event *event, int targets,
                    struct evb_publish *publish)
@@ -247,8 +251,10 @@ static int reserve(struct evbus *bus, const evbus_event *event, int targets,
         return 0;
     }
     if (answer == EVB_ADMIT_REFUSE ||
-        (answer == EVB_ADMIT_DROP && (extra->must_fit || bus->backpressure.wait_ms)))
+        (answer == EVB_ADMIT_DROP && (extra->must_fit || bus->backpressure.wait_ms))) {
+        note_refusal(bus, publish->input, publish->size);
         return evb_account_fail_full(&bus->account, publish->size);
+    }
     publish->away = answer == EVB_ADMIT_AWAY;
     if (publish->away && !(targets & EVB_FROM_LOCAL))
         return evb_fail(EVBUS_EAWAY,
@@ -443,9 +449,6 @@ static void follow(struct evbus *bus, struct evb_item *item, struct evb_publish 
 static void drop_follow_up(const struct evbus *bus, const struct evb_publish *publish)
 {
     int64_t share = evb_account_share(&bus->account, publish->size);
-    if (share <= EVB_WHOLE_OUTBOX)
-        evb_shortage_note_outage(publish->input,
-                                 evb_outbox_interrupted_us(&publish->part->redis.outbox));
     evb_input_add(publish->input, share, false);
     evb_input_remove(evb_input_ref(publish->input), share, false, EVB_FATE_EVICTED);
 }
@@ -564,7 +567,6 @@ static EVB_NOINLINE int post_to_loop(struct evbus *bus, evbus_event *event, int 
 {
     publish->history = bus->keeps_history && !(flags & EVBUS_NO_HISTORY);
     publish->input = targets & EVB_FROM_REDIS ? find_input(bus, event, publish) : NULL;
-    publish->follows = publish->input != NULL;
     int rc = reserve_and_post(bus, event, targets, flags, publish);
     evb_input_unref(publish->input);
     return rc;
@@ -651,9 +653,8 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
 /* ---- entry points ---- */
 
 static EVB_NOINLINE int join_batch(struct evbus *bus, evbus_event *event, int flags,
-                                   struct evb_publish *publish)
+                                   const struct evb_publish *publish)
 {
-    publish->size = event->size;
     if (!evb_bus_is_open(bus) && evb_bus_admits(bus))
         evb_bus_type_hops(bus, event->type, evb_bus_hops(bus, event));
     EVB_FEATURES(batch, feature) {
@@ -675,46 +676,6 @@ __attribute__((cold)) static int count_refusal(evbus *bus, int rc)
     return rc;
 }
 
-/* Not 0. The bindings that wait by themselves repeat a call with EVBUS_NO_WAIT. */
-static uint32_t retry_of(const evbus_event *event)
-{
-    uint64_t data = event->data.length ? evb_hash(event->data.ptr, event->data.length) : 0;
-    return (uint32_t)(evb_hash(event->type.ptr, event->type.length) ^ data) | 1;
-}
-
-/* An event that is larger than the outbox never finds room, so that is no shortage. */
-static void note_shortage(struct evbus *bus, const evbus_event *event, bool retries,
-                          const struct evb_publish *publish, evbus_sub *backlog)
-{
-    bool by_outbox = publish->size > 0 && publish->size <= (uint64_t)bus->account.max_bytes;
-    struct evb_input *input = backlog || by_outbox ? evb_input_find(bus, event) : NULL;
-    if (!input)
-        return;
-    struct evb_refusal refusal = {.obstacle = {bus, backlog},
-                                  .retry = retries ? retry_of(event) : 0};
-    if (!backlog && publish->follows)
-        refusal.share = evb_account_share(&bus->account, publish->size);
-    if (!backlog && publish->part && bus->wants_redis)
-        refusal.interrupted_us = evb_outbox_interrupted_us(&publish->part->redis.outbox);
-    evb_shortage_refuse(input, &refusal);
-    evb_input_unref(input);
-}
-
-/* The exit of every refused call. `event` is NULL if it was given away. `backlog` is the one that
- * had no room, or NULL. With publish.wait, a caller with EVBUS_NO_WAIT is expected to try again. */
-__attribute__((cold)) static int refuse(struct evbus *bus, const evbus_event *event, int flags,
-                                        struct evb_publish *publish, evbus_sub *backlog, int rc)
-{
-    if (publish->counted)
-        return rc;
-    publish->counted = true;
-    if (rc != EVBUS_EFULL)
-        return count_refusal(bus, rc);
-    bool retries = event && flags & EVBUS_NO_WAIT && publish->has_room;
-    note_shortage(bus, event, retries, publish, backlog);
-    return retries ? rc : count_refusal(bus, rc);
-}
-
 /* Holds bus->state while an event may be posted: evbus_close() waits for that, so that every
  * accepted event has its report before closing ends. */
 static inline __attribute__((always_inline)) int
@@ -731,10 +692,9 @@ publish_checked(struct evbus *bus, struct evb_thread *thread, evbus_event *event
 
 /* Follow-ups have room of their own, however many other events the outbox holds. */
 static bool has_follow_up_room(const struct evbus *bus, const evbus_event *event,
-                               struct evb_publish *publish, size_t size)
+                               const struct evb_publish *publish, size_t size)
 {
     struct evb_input *input = find_input(bus, event, publish);
-    publish->follows = input != NULL;
     if (!input)
         return false;
     int64_t share = evb_account_share(&bus->account, size);
@@ -746,9 +706,9 @@ static bool has_follow_up_room(const struct evbus *bus, const evbus_event *event
 
 /* The bytes that the event must find free in the outbox; 0: none. */
 static size_t outbox_demand(const struct evbus *bus, const evbus_event *event,
-                            struct evb_publish *publish)
+                            const struct evb_publish *publish)
 {
-    const struct evb_partition *part = publish->part = part_of(bus, event, publish);
+    const struct evb_partition *part = part_of(bus, event, publish);
     size_t size = evb_item_size(part->prefix_length, event) + (publish->report ? event->size : 0);
     bool away = bus->account.full == EVB_FULL_OFF && !atomic_load(&part->redis.outbox.up);
     return away || has_follow_up_room(bus, event, publish, size) ? 0 : size;
@@ -772,45 +732,35 @@ static inline struct evb_demand demand_of(const struct evbus *bus, const evbus_e
     return demand;
 }
 
-static void note_retry(const struct evbus *bus, const evbus_event *event)
-{
-    struct evb_input *input = evb_input_find(bus, event);
-    if (input && atomic_load(&input->refusal))
-        evb_shortage_retry(input, retry_of(event));
-    evb_input_unref(input);
-}
-
-static inline int publish_admitted(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
-                                   int targets, int flags, struct evb_publish *publish,
-                                   unsigned given)
-{
-    if (flags & EVBUS_NO_WAIT)
-        note_retry(bus, event);
-    return publish_checked(bus, thread, event, targets, flags, publish, given);
-}
-
-/* The bus may be freed during the wait, so a refusal is counted before the reference goes. */
+/* The bus may be freed during the wait, so a refusal is counted before the reference goes. A caller
+ * with EVBUS_NO_WAIT is expected to try again. */
 static EVB_NOINLINE int publish_waiting(struct evbus *bus, struct evb_thread *thread,
                                         evbus_event *event, int targets, int flags,
                                         struct evb_publish *publish, unsigned given)
 {
     struct evb_demand demand = demand_of(bus, event, targets, flags, publish);
-    evbus_sub *backlog = NULL;
+    bool clear = evb_backpressure_is_clear(bus, &demand), may_wait = !(flags & EVBUS_NO_WAIT);
+    int rc = 0;
     publish->has_room = true;
     publish->how = EVB_ADMITTED;
-    if (evb_backpressure_is_clear(bus, &demand))
-        return publish_admitted(bus, thread, event, targets, flags, publish, given);
-    evb_bus_ref(bus);
-    publish->size = demand.outbox_size + demand.report_size;
-    int rc = evb_backpressure_wait(bus, thread, &demand, !(flags & EVBUS_NO_WAIT), &backlog);
-    if (rc != 0) {
-        refuse(bus, event, flags, publish, backlog, rc);
-        evb_deliver_give_back(event, given);
-    } else if ((rc = publish_admitted(bus, thread, event, targets, flags, publish, given)) < 0) {
-        refuse(bus, given ? NULL : event, flags, publish, NULL, rc);
+    if (!clear) {
+        evb_bus_ref(bus);
+        rc = evb_backpressure_wait(bus, thread, &demand, may_wait);
     }
-    if (backlog)
-        evb_sub_unref(backlog);
+    if (rc == EVBUS_EFULL && demand.outbox_size) {
+        struct evb_input *input = find_input(bus, event, publish);
+        note_refusal(bus, input, demand.outbox_size);
+        evb_input_unref(input);
+    }
+    if (rc == 0)
+        rc = publish_checked(bus, thread, event, targets, flags, publish, given);
+    else
+        evb_deliver_give_back(event, given);
+    if (clear)
+        return rc;
+    if (rc < 0 && (may_wait || rc != EVBUS_EFULL))
+        count_refusal(bus, rc);
+    publish->counted = true;
     evb_bus_unref(bus);
     return rc;
 }
@@ -869,7 +819,7 @@ int evb_publish(struct evbus *bus, evbus_event *event, int flags, struct evb_pub
     else if (rc == 0)
         rc = is_watched(bus) ? publish_watched(bus, event, flags, publish)
                              : publish_held(bus, event, flags, publish, 0);
-    return rc < 0 ? refuse(bus, event, flags, publish, NULL, rc) : rc;
+    return rc < 0 && !publish->counted ? count_refusal(bus, rc) : rc;
 }
 
 int evb_publish_batch(struct evbus *bus, evbus_event *event, int flags, struct evb_publish *publish)
@@ -919,7 +869,7 @@ EVB_WHOLE int evbus_publish(evbus *bus, const char *type, const char *json)
     event->type_hash = length == thread->type.length ? thread->type.hash : 0;
     struct evb_publish publish = {0};
     rc = publish_held(bus, event, 0, &publish, EVB_GIVEN);
-    return rc < 0 ? refuse(bus, NULL, 0, &publish, NULL, rc) : rc;
+    return rc < 0 && !publish.counted ? count_refusal(bus, rc) : rc;
 }
 
 int evbus_publish_event(evbus *bus, evbus_event *event, int flags)

@@ -20,27 +20,15 @@ struct evb_input {
     evbus_sub *sub; /* ref */
     bool is_job;
     uint64_t term; /* of a leader's event: the term that it was delivered in; else 0 */
-    uint32_t name; /* a hash that is the same in each delivery */
-    int shortages; /* earlier deliveries that were short of room (local/shortage.h) */
-
-    /* written when its run begins, before `alone_since_us` */
-    unsigned overlaps;       /* the flow's count */
-    bool had_outbox;         /* its follow-ups could fill the whole outbox */
-    const void *found_empty; /* only compared: an obstacle that was empty; or NULL */
 
     /* atomic */
-    atomic_bool closed;     /* it is completed: later events are not its follow-ups */
-    atomic_bool overflowed; /* the full outbox has dropped a follow-up */
-    atomic_bool lost;       /* a follow-up has ended unconfirmed for another reason */
-    atomic_bool premature;  /* a pull has completed it while another thread was handling it */
-    atomic_int unsafe;      /* follow-ups that it has to wait for */
-    _Atomic int64_t output; /* the outbox share of all its follow-ups (local/flow.h) */
-    atomic_bool wants_solo; /* it counts in the flow's `solo_inputs` */
-    atomic_bool excused;    /* it has failed after a passing shortage of room */
-    atomic_int refusal;     /* EVB_FLOW_*: what a failure would mean after a refused publish call */
-    _Atomic uint32_t retry; /* identifies the refused event, if the caller tries it again */
-    _Atomic int64_t refused_share;  /* of that event, if it is a follow-up; else 0 */
-    _Atomic int64_t alone_since_us; /* monotonic; 0: not begun, not alone, or hit by an outage */
+    atomic_bool closed;      /* it is completed: later events are not its follow-ups */
+    atomic_bool overflowed;  /* the full outbox has dropped a follow-up */
+    atomic_bool lost;        /* a follow-up has ended unconfirmed for another reason */
+    atomic_bool premature;   /* a pull has completed it while another thread was handling it */
+    atomic_int unsafe;       /* follow-ups that it has to wait for */
+    _Atomic int64_t output;  /* the outbox share of all its follow-ups (local/flow.h) */
+    _Atomic int64_t refused; /* that of the last one that the full outbox has refused */
     /* Ref, or NULL. It has the follow-ups of a thread that took several inputs in one call. */
     struct evb_input *_Atomic batch;
 
