@@ -7,7 +7,7 @@ const wordings = [
   [/let evbus_close\(\) finish before evbus_free\(\).*/, 'await close(), with a longer timeout'],
   [/the first call of evbus_close\(\)/, 'close()'],
   [/evbus_history\(\) with dead=yes/, 'history({ dead: true })'],
-  [/^evbus_config_load_vars:/, 'the option env:'],
+  [/^evbus_config_load_(env|vars):/, 'the option env:'],
 ];
 
 /** Methods by the names of their C functions, without the prefix and suffixes. @type {Record<string, string>} */

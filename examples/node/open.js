@@ -1,5 +1,6 @@
 // open.js - opens a bus with settings from the program, the environment and a file.
 'use strict';
+const { isMainThread } = require('node:worker_threads');
 const { C, check, givenEntries, takeText, text, toValue } = require('./native.js');
 const { buses } = require('./owned.js');
 const { checkOpening, realServer } = require('./servers.js');
@@ -34,7 +35,11 @@ function openBus(settings, { env = !settings, file }) {
   const config = check(C.evbus_config_new());
   try {
     if (file !== undefined) check(C.evbus_config_load_file(config, text('file', file)));
-    if (env) check(C.evbus_config_load_vars(config, env === true ? null : text('env', env), environment()));
+    if (env) {
+      const prefix = env === true ? null : text('env', env);
+      if (!isMainThread) check(C.evbus_config_load_env(config, prefix)); // a worker's own may lack the server
+      check(C.evbus_config_load_vars(config, prefix, environment()));
+    }
     for (const [key, value] of givenEntries(settings))
       check(C.evbus_config_set(config, text('a setting', key), toValue(key, value)));
     const dump = takeText(C.evbus_config_dump(config));

@@ -24,19 +24,19 @@ async function inWorker(env, settings, options) {
     bus.close();`;
   const worker = new Worker(program, {
     eval: true,
-    env: { ...process.env, ...env },
+    env: { EVBUS_LIBRARY: process.env.EVBUS_LIBRARY, ...env },
     workerData: { settings, options },
   });
   const [[dump]] = await Promise.all([once(worker, 'message'), once(worker, 'exit')]);
   return (key) => new RegExp(`^${key} +=\\s(.*?) +# (.*)$`, 'm').exec(dump).slice(1);
 }
 
-test("a worker's process.env replaces the environment of the process", async (t) => {
+test("a worker's process.env overrides the environment of the process", async (t) => {
   Object.assign(process.env, { EVBUS_REDIS_URL: `unix://${absent}`, EVBUS_BUS_NAME: 'main' });
   t.after(() => ['EVBUS_REDIS_URL', 'EVBUS_BUS_NAME'].forEach((name) => delete process.env[name]));
-  const get = await inWorker({ EVBUS_REDIS_URL: 'memory://w', EVBUS_REDIS_PATH: absent, EVBUS_BUS_NAME: '' });
+  const get = await inWorker({ EVBUS_REDIS_URL: 'memory://w', EVBUS_REDIS_PATH: absent });
   assert.deepEqual(get('redis.path'), ['memory://w', 'EVBUS_REDIS_URL']);
-  assert.equal(get('bus.name')[1], 'default');
+  assert.deepEqual(get('bus.name'), ['main', 'EVBUS_BUS_NAME']);
 });
 
 test('process.env ranks between the settings and a file, with aliases and a prefix', async () => {
