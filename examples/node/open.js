@@ -24,7 +24,10 @@ const durationMs = (duration) => parseInt(duration) * UNIT_MS[duration.replace(/
  */
 function environment() {
   const given = Object.entries(process.env).filter(([, value]) => value !== undefined);
-  return [...given.map(([name, value]) => (String(value).includes('\ufffd') ? name : `${name}=${value}`)), null];
+  return [
+    ...given.map(([name, value]) => (String(value).includes('\ufffd') ? name : `${name}=${value}`)),
+    null,
+  ];
 }
 
 /**
