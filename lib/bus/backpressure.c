@@ -12,12 +12,23 @@ struct obstacle {
     bool found;
     bool needs_worker;   /* only a worker can remove it */
     const char *endless; /* why waiting cannot remove it; NULL: it can */
+    evbus_sub **backlog; /* holds a reference, or NULL if it is the outbox */
     char name[300];
 };
 
+static void set_backlog(struct obstacle *obstacle, evbus_sub *sub)
+{
+    if (sub)
+        evb_sub_ref(sub);
+    if (*obstacle->backlog)
+        evb_sub_unref(*obstacle->backlog);
+    *obstacle->backlog = sub;
+}
+
 static bool fits_account(const struct evb_account *account, const struct evb_demand *demand)
 {
-    return (!demand->outbox_size || evb_account_has_room(account, demand->outbox_size)) &&
+    return (!demand->outbox_size ||
+            evb_account_has_room(account, demand->outbox_size, demand->flow)) &&
            (!demand->report_size || evb_account_has_report_room(account, demand->report_size));
 }
 
@@ -59,6 +70,7 @@ static void find_backlog(struct evbus *bus, struct evb_thread *thread,
         if (!holds_up(sub, demand->how))
             continue;
         obstacle->found = true;
+        set_backlog(obstacle, sub);
         obstacle->needs_worker = obstacle->needs_worker || (sub->lanes && sub->lanes->workers);
         if (is_consumer(thread, sub))
             obstacle->endless = "this thread is its consumer";
@@ -82,6 +94,7 @@ static int find_obstacle(struct evbus *bus, struct evb_thread *thread,
     if (rc != 0 || obstacle->endless || fits_account(&bus->account, demand))
         return rc;
     obstacle->found = true;
+    set_backlog(obstacle, NULL);
     if (demand->outbox_size > (uint64_t)bus->account.max_bytes)
         obstacle->endless = "the event is larger than that";
     snprintf(obstacle->name, sizeof obstacle->name,
@@ -144,9 +157,9 @@ bool evb_backpressure_is_clear(const struct evbus *bus, const struct evb_demand 
 }
 
 int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
-                          const struct evb_demand *demand, bool may_wait)
+                          const struct evb_demand *demand, bool may_wait, evbus_sub **backlog)
 {
-    struct obstacle obstacle;
+    struct obstacle obstacle = {.backlog = backlog};
     for (int64_t deadline_ms = 0;;) {
         unsigned wakes = atomic_load(&bus->backpressure.wakes);
         int rc = find_obstacle(bus, thread, demand, &obstacle);
@@ -166,6 +179,36 @@ int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
                             obstacle.name,
                             obstacle.endless ? obstacle.endless : "no other worker is free");
     }
+}
+
+static struct evb_fill fill_of(evbus_sub *sub)
+{
+    if (atomic_load(&sub->state) != EVB_SUB_LIVE)
+        return (struct evb_fill){0};
+    const struct evb_fifo *fifo = sub->deliver == EVB_DELIVER_QUEUE ? &sub->queue->fifo : NULL;
+    pthread_mutex_t *lock = fifo ? &sub->queue->lock : &sub->lock;
+    pthread_mutex_lock(lock);
+    struct evb_fill fill =
+        fifo ? (struct evb_fill){fifo->count, fifo->bytes, fifo->max_events, fifo->max_bytes}
+             : evb_sub_fill(sub);
+    pthread_mutex_unlock(lock);
+    return fill;
+}
+
+/* Events that expire during an outage leave no room worth using. */
+struct evb_level evb_backpressure_measure(struct evb_obstacle obstacle)
+{
+    const struct evb_account *account = &obstacle.bus->account;
+    if (!obstacle.backlog && atomic_load(&obstacle.bus->mode) == EVBUS_MODE_DEGRADED)
+        return (struct evb_level){.events = account->max_events, .is_full = true};
+    struct evb_fill fill =
+        obstacle.backlog
+            ? fill_of(obstacle.backlog)
+            : (struct evb_fill){evb_account_events(account), evb_account_bytes(account),
+                                account->max_events, account->max_bytes};
+    bool is_full = fill.events > 0 && (fill.events >= fill.max_events ||
+                                       fill.bytes + fill.bytes / fill.events > fill.max_bytes);
+    return (struct evb_level){fill.events, is_full, evb_fill_is_well(&fill)};
 }
 
 void evb_backpressure_wake(struct evbus *bus)

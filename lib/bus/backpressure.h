@@ -11,16 +11,19 @@
 
 struct evb_demand { /* what one event needs */
     const evbus_event *event;
-    unsigned how;       /* how it is delivered locally (local/sub.h); 0: it is not */
-    size_t outbox_size; /* bytes in the outbox; 0: none */
-    size_t report_size; /* bytes as a report or a member of a batch; 0: none */
+    const struct evb_flow *flow; /* of the input that it follows; NULL: none */
+    unsigned how;                /* how it is delivered locally (local/sub.h); 0: it is not */
+    size_t outbox_size;          /* bytes in the outbox; 0: none */
+    size_t report_size;          /* bytes as a report or a member of a batch; 0: none */
 };
 
 /* A quick check. False: evb_backpressure_wait() has to decide. */
 bool evb_backpressure_is_clear(const struct evbus *bus, const struct evb_demand *demand);
-/* 0, EVBUS_EFULL, or EVBUS_ECLOSED. The caller has a reference to the bus. */
+/* 0, EVBUS_EFULL, or EVBUS_ECLOSED. The caller has a reference to the bus. Sets *backlog, which
+ * must be NULL, to a reference if the last obstacle was that subscription's backlog. */
 int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
-                          const struct evb_demand *demand, bool may_wait);
+                          const struct evb_demand *demand, bool may_wait, evbus_sub **backlog);
+struct evb_level evb_backpressure_measure(struct evb_obstacle obstacle);
 void evb_backpressure_wake(struct evbus *bus); /* there may be room, or the bus is closing */
 
 #endif

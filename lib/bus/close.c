@@ -590,6 +590,7 @@ void evb_bus_teardown(struct evbus *bus)
                 evb_outbox_abandon(&part->redis.outbox, EVBUS_ECLOSED);
     } while (evb_loop_has_rest(&bus->loop));
     evb_drops_close(bus);
+    evb_flow_control_fini(bus);
     for (size_t i = 0; i < bus->ended_count; i++)
         evb_sub_unref(bus->ended[i]);
     evb_free(bus->ended);

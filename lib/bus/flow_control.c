@@ -3,42 +3,78 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/plural.h"
-#include "bus/feature.h"
+#include "bus/backpressure.h"
 #include "config/config.h"
 
-enum { REPORT_EVERY_MS = 1000, CLOSE_STALLED_MS = 2000 };
+enum { REPORT_EVERY_MS = 1000, CLOSE_STALLED_MS = 2000, NO_MEMORY_MS = 100 };
+
+#define RETURNS_WITH_ROOM "will be redelivered when there is room, because the handler failed "
+#define FAILED_ALONE      "failed, and waiting would not help: one call published more than "
+
+/* Raising a limit is the remedy that works on every thread; publish.wait does not on the loop. */
+static const char *const texts[EVB_FLOW_LOSSES] = {
+    [EVB_FLOW_UNCONFIRMED] = "will be redelivered, because Redis has not confirmed the events "
+                             "that the handlers published",
+    [EVB_FLOW_OVERFLOW] = "will be redelivered, because the events that the handlers "
+                          "published together overflowed the outbox. Unless Redis was not "
+                          "accepting them, raise outbox.events or outbox.bytes, or run fewer "
+                          "handlers at once",
+    [EVB_FLOW_TOO_MUCH] = "will be acknowledged although some follow-ups were "
+                          "dropped: one call published more than the outbox holds, so a retry "
+                          "would not help. Raise outbox.events or outbox.bytes",
+    [EVB_FLOW_PREMATURE] = "counted as handled while still held by another thread, so a "
+                           "crash can lose work and its follow-ups: take the events of a "
+                           "durable subscription on one thread, or use ack=explicit",
+    [EVB_FLOW_OUTBOX_FULL] = RETURNS_WITH_ROOM "after a publish call overflowed the outbox",
+    [EVB_FLOW_BACKLOG_FULL] = RETURNS_WITH_ROOM "after a publish call found a local backlog full",
+    [EVB_FLOW_OUTBOX_TOO_SMALL] =
+        FAILED_ALONE "the outbox holds. Publish less in one call, or raise "
+                     "outbox.events or outbox.bytes",
+    [EVB_FLOW_BACKLOG_TOO_SMALL] =
+        FAILED_ALONE "a local backlog holds, or that backlog waits for this subscription. Publish "
+                     "less in one call, or raise size= and bytes= of the receiving subscription "
+                     "or queue"};
 
 static void report(evbus_sub *sub, enum evb_flow_loss loss)
 {
-    static const char *const text[] = {
-        [EVB_FLOW_UNCONFIRMED] = "will be redelivered, because Redis has not confirmed the events "
-                                 "that the handlers published",
-        [EVB_FLOW_OVERFLOW] = "will be redelivered, because the events that the handlers "
-                              "published together overflowed the outbox: raise outbox.events or "
-                              "outbox.bytes, or run fewer handlers at once",
-        [EVB_FLOW_TOO_MUCH] = "will be acknowledged although some follow-ups were "
-                              "dropped: one call published more than the outbox holds, so a retry "
-                              "would not help. Raise outbox.events or outbox.bytes",
-        [EVB_FLOW_PREMATURE] = "counted as handled while still held by another thread, so a "
-                               "crash can lose work and its follow-ups: take the events of a "
-                               "durable subscription on one thread, or use ack=explicit"};
     struct evbus *bus = sub->keeper;
     struct evb_flow *flow = sub->extra->flow;
-    flow->unreported[loss]++;
-    if (!evb_log_due(&flow->reported_ms[loss], REPORT_EVERY_MS))
-        return;
-    evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: %lld %s %s", sub->entry->pattern,
-            (long long)flow->unreported[loss],
-            evb_plural(flow->unreported[loss], "event", "events"), text[loss]);
-    flow->unreported[loss] = 0;
+    pthread_mutex_lock(&sub->lock);
+    long long count = ++flow->unreported[loss];
+    bool is_due = evb_log_due(&flow->reported_ms[loss], REPORT_EVERY_MS);
+    if (is_due)
+        flow->unreported[loss] = 0;
+    pthread_mutex_unlock(&sub->lock);
+    if (is_due)
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: %lld %s %s", sub->entry->pattern, count,
+                evb_plural(count, "event", "events"), texts[loss]);
 }
 
-void evb_flow_control_init(struct evbus *bus)
+static void check_paused(void *bus)
+{
+    struct evb_walk walk = evb_registry_walk(&((struct evbus *)bus)->registry);
+    if (walk.failed)
+        evb_timer_set(&((struct evbus *)bus)->flows.timer, NO_MEMORY_MS);
+    while (evb_walk_next(&walk))
+        if (walk.sub->extra->flow && atomic_load(&walk.sub->extra->flow->paused))
+            evb_flow_resume(walk.sub->extra->flow);
+}
+
+int evb_flow_control_init(struct evbus *bus)
 {
     bus->flows = (struct evb_flows){.reserved = &bus->account.reserved,
                                     .mode = &bus->mode,
                                     .post = evb_bus_post,
-                                    .report = report};
+                                    .report = report,
+                                    .measure = evb_backpressure_measure,
+                                    .ref = evb_bus_ref,
+                                    .unref = evb_bus_unref};
+    return evb_timer_init(&bus->flows.timer, &bus->loop, check_paused, bus);
+}
+
+void evb_flow_control_fini(struct evbus *bus)
+{
+    evb_timer_fini(&bus->flows.timer);
 }
 
 int evb_flow_control_attach(evbus_sub *sub, const struct evb_sub_options *options)
@@ -71,9 +107,10 @@ void evb_flow_control_close(struct evbus *bus)
             continue;
         long long left = evb_sub_unstarted(walk.sub);
         evb_log(&bus->log, EVBUS_LOG_WARNING,
-                "%s: closing leaves %lld unstarted %s to other processes, because Redis is not "
-                "accepting the events that the handlers published",
-                walk.sub->entry->pattern, left, evb_plural(left, "event", "events"));
+                "%s: closing leaves %lld unstarted %s to other processes, because %s the events "
+                "that the handlers published",
+                walk.sub->entry->pattern, left, evb_plural(left, "event", "events"),
+                evb_flow_waits_for_room(flow) ? "there is no room for" : "Redis is not accepting");
         evb_sub_end(walk.sub);
     }
 }

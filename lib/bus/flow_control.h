@@ -3,7 +3,8 @@
 #define EVB_FLOW_CONTROL_H
 #include "bus/sub_options.h"
 
-void evb_flow_control_init(struct evbus *bus);
+int evb_flow_control_init(struct evbus *bus); /* needs the loop; 0, or EVBUS_ENOMEM */
+void evb_flow_control_fini(struct evbus *bus);
 /* Gives flow control to a subscription whose events are inputs. 0, or EVBUS_ENOMEM. Any thread. */
 int evb_flow_control_attach(evbus_sub *sub, const struct evb_sub_options *options);
 /* Redis is unreachable: resumes the subscriptions that have an outage fallback. Loop only. */

@@ -35,7 +35,11 @@ static bool describe_waiting(const evbus_sub *sub, char text[EVB_REASON_TEXT])
 {
     const struct evb_flow *flow = sub->extra->flow;
     int inputs = flow ? atomic_load(&flow->waiting) : 0;
-    if (flow && evb_flow_is_blocked(flow))
+    if (flow && evb_flow_waits_for_room(flow))
+        snprintf(text, EVB_REASON_TEXT,
+                 "%.255s starts no events until there is room for those that its handlers publish",
+                 sub->entry->pattern);
+    else if (flow && evb_flow_is_blocked(flow))
         snprintf(text, EVB_REASON_TEXT,
                  "%.255s starts no events until Redis accepts those that its handlers published",
                  sub->entry->pattern);

@@ -442,7 +442,6 @@ static int open_partitions(struct evbus *bus)
     bus->hooks.recovery.answers = on_answers;
     bus->hooks.recovery.rolled_back = on_rolled_back;
     evb_account_init(&bus->account, on_water, bus);
-    evb_flow_control_init(bus);
     bus->account.max_events = number(bus, EVB_CFG_OUTBOX_EVENTS);
     bus->account.max_bytes = number(bus, EVB_CFG_OUTBOX_BYTES);
     bus->account.full = (int)number(bus, EVB_CFG_OUTBOX_FULL);
@@ -568,6 +567,7 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     bus->loop.user = bus;
     bus->ahead.inspect = evb_watch_inspect;
     if (evb_ahead_join(&bus->ahead, &bus->loop, &bus->workers) != 0 || evb_drops_open(bus) != 0 ||
+        evb_flow_control_init(bus) != 0 ||
         evb_recent_init(&bus->recent, (uint32_t)number(bus, EVB_CFG_HISTORY_LOCAL_EVENTS)) != 0 ||
         open_partitions(bus) != 0 || evb_features_open(bus) != 0 || evb_restore_open(bus) != 0 ||
         evb_closing_init(bus) != 0)

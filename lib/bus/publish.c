@@ -2,6 +2,7 @@
  * publish.c - the steps of publishing, in file order. All run on the publisher's thread.
  *
  *   check      the flags, and the event's size and data
+ *   plan       its size, its history and the input that it follows
  *   wait       with publish.wait, until there is room (backpressure.c)
  *   reserve    room in the outbox: a refusal changes nothing
  *   hand over  the event is frozen, encoded (redis/outbox/item.c) and posted to the loop, which
@@ -28,6 +29,7 @@
 #include "local/accumulator.h"
 #include "local/cause.h"
 #include "local/follow_up.h"
+#include "local/shortage.h"
 #include <string.h>
 
 /* ---- check ---- */
@@ -190,24 +192,65 @@ static inline bool has_history(const struct evbus *bus, const evbus_event *event
            !evb_patterns_match(bus->exclude, event->type.ptr, event->type.length);
 }
 
-/* The input that is to wait for this event: a reference, or NULL. It does not wait for an event
- * that the program allows to be lost, or whose outcome the program checks itself. */
-static inline struct evb_input *find_input(const struct evbus *bus, const evbus_event *event,
-                                           const struct evb_publish *publish)
+/* An input does not wait for an event that the program allows to be lost, or whose outcome the
+ * program checks itself. */
+static inline bool is_awaitable(const struct evbus *bus, const evbus_event *event,
+                                const struct evb_publish *publish)
 {
+    return !publish->report && !publish->extra && event->ttl_ms <= 0 &&
+           bus->account.full != EVB_FULL_OFF && has_history(bus, event, publish);
+}
+
+static struct evb_partition *part_of(const struct evbus *bus, const evbus_event *event,
+                                     const struct evb_publish *publish)
+{
+    const char *channel = extra_of(publish)->channel.ptr;
+    return channel ? evb_partition_of_inbox(bus->partition, channel)
+                   : evb_partition_of(bus->partition, event->type.ptr, event->type.length);
+}
+
+static inline size_t size_of(const struct evbus *bus, const evbus_event *event, bool remote,
+                             const struct evb_publish *publish)
+{
+    const struct evb_publish_extra *extra = extra_of(publish);
+    size_t size = (publish->report ? event->size : 0) + extra->report_bytes;
+    if (!remote)
+        return size + evb_pool_room(sizeof(struct evb_item));
+    if (publish->later && has_own_form(bus, event, &(struct evb_form){0}))
+        size += evb_codec_size(event);
+    size_t prefix_length =
+        extra->channel.ptr ? extra->channel.length : publish->part->prefix_length;
+    return size + evb_item_size(prefix_length, event);
+}
+
+/* Decides once what the event needs, for the wait and for the reservation. */
+static inline void plan(const struct evbus *bus, const evbus_event *event, int targets, int flags,
+                        struct evb_publish *publish)
+{
+    bool remote = targets & EVB_FROM_REDIS;
+    publish->history = remote && bus->keeps_history && !(flags & EVBUS_NO_HISTORY);
+    if (remote || publish->report) {
+        publish->part = part_of(bus, event, publish);
+        /* A clock may have stepped since the check, which chose the targets. */
+        publish->later = is_later(bus, event, flags) && targets == EVB_FROM_REDIS;
+        publish->size = size_of(bus, event, remote, publish);
+    }
     struct evb_input *input = evb_input_find(bus, event);
-    if (!input || (!publish->report && !publish->extra && event->ttl_ms <= 0 &&
-                   bus->account.full != EVB_FULL_OFF && has_history(bus, event, publish)))
-        return input;
-    evb_input_unref(input);
-    return NULL;
+    if (!input)
+        return;
+    if (atomic_load(&input->run.refusals))
+        evb_shortage_note_publish(input, event, flags);
+    publish->follows = !(flags & EVBUS_BATCH) && is_awaitable(bus, event, publish);
+    if (publish->follows)
+        publish->input = input;
+    else
+        evb_input_unref(input);
 }
 
 static bool admit_follow_up(struct evb_account *account, struct evb_publish *publish)
 {
-    const struct evb_flow *flow = publish->input->sub->extra->flow;
-    bool may_exceed = evb_flow_may_exceed(flow, evb_account_share(account, publish->size));
-    publish->reserved = evb_account_admit_follow_up(account, publish->size, may_exceed);
+    publish->reserved =
+        evb_account_admit_follow_up(account, publish->size, publish->input->sub->extra->flow);
     return publish->reserved;
 }
 
@@ -222,28 +265,13 @@ static enum evb_admission admit(struct evb_outbox *outbox, struct evb_publish *p
     return EVB_ADMIT;
 }
 
-static void note_refusal(const struct evbus *bus, struct evb_input *input, size_t size)
-{
-    if (input)
-        evb_input_refuse(input, evb_account_share(&bus->account, size));
-}
-
 /* Sets the route. 0, or an error: nothing is reserved. */
-static int reserve(struct evbus *bus, const evbus_event *event, int targets,
-                   struct evb_publish *publish)
+static int reserve(struct evbus *bus, int targets, struct evb_publish *publish)
 {
     struct evb_outbox *outbox = &publish->part->redis.outbox;
     bool up = atomic_load_explicit(&outbox->up, memory_order_relaxed);
-    const struct evb_publish_extra *extra = extra_of(publish);
-    size_t report_bytes = (publish->report ? event->size : 0) + extra->report_bytes;
-    publish->size = evb_pool_room(sizeof(struct evb_item)) + report_bytes;
     if (!(targets & EVB_FROM_REDIS))
         return reserve_report(&bus->account, publish);
-    size_t prefix_length =
-        extra->channel.ptr ? extra->channel.length : publish->part->prefix_length;
-    publish->size = evb_item_size(prefix_length, event) + report_bytes;
-    if (publish->later && has_own_form(bus, event, &(struct evb_form){0}))
-        publish->size += evb_codec_size(event);
     enum evb_admission answer = admit(outbox, publish, up);
     if (answer == EVB_ADMIT) {
         publish->route = EVB_ROUTE_OUTBOX;
@@ -251,10 +279,8 @@ static int reserve(struct evbus *bus, const evbus_event *event, int targets,
         return 0;
     }
     if (answer == EVB_ADMIT_REFUSE ||
-        (answer == EVB_ADMIT_DROP && (extra->must_fit || bus->backpressure.wait_ms))) {
-        note_refusal(bus, publish->input, publish->size);
+        (answer == EVB_ADMIT_DROP && (extra_of(publish)->must_fit || bus->backpressure.wait_ms)))
         return evb_account_fail_full(&bus->account, publish->size);
-    }
     publish->away = answer == EVB_ADMIT_AWAY;
     if (publish->away && !(targets & EVB_FROM_LOCAL))
         return evb_fail(EVBUS_EAWAY,
@@ -449,6 +475,9 @@ static void follow(struct evbus *bus, struct evb_item *item, struct evb_publish 
 static void drop_follow_up(const struct evbus *bus, const struct evb_publish *publish)
 {
     int64_t share = evb_account_share(&bus->account, publish->size);
+    if (share <= EVB_WHOLE_OUTBOX)
+        evb_shortage_note_outage(publish->input,
+                                 evb_outbox_interrupted_us(&publish->part->redis.outbox));
     evb_input_add(publish->input, share, false);
     evb_input_remove(evb_input_ref(publish->input), share, false, EVB_FATE_EVICTED);
 }
@@ -528,14 +557,6 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
     return 0;
 }
 
-static struct evb_partition *part_of(const struct evbus *bus, const evbus_event *event,
-                                     const struct evb_publish *publish)
-{
-    const char *channel = extra_of(publish)->channel.ptr;
-    return channel ? evb_partition_of_inbox(bus->partition, channel)
-                   : evb_partition_of(bus->partition, event->type.ptr, event->type.length);
-}
-
 static inline int freeze(const struct evbus *bus, evbus_event *event)
 {
     return evb_event_freeze_with(event, bus->node,
@@ -545,10 +566,7 @@ static inline int freeze(const struct evbus *bus, evbus_event *event)
 static inline int reserve_and_post(struct evbus *bus, evbus_event *event, int targets, int flags,
                                    struct evb_publish *publish)
 {
-    publish->part = part_of(bus, event, publish);
-    /* A clock may have stepped since the check, which chose the targets. */
-    publish->later = is_later(bus, event, flags) && targets == EVB_FROM_REDIS;
-    int rc = reserve(bus, event, targets, publish);
+    int rc = reserve(bus, targets, publish);
     if (rc != 0)
         return rc;
     bool frozen = extra_of(publish)->frozen;
@@ -565,10 +583,11 @@ static inline int reserve_and_post(struct evbus *bus, evbus_event *event, int ta
 static EVB_NOINLINE int post_to_loop(struct evbus *bus, evbus_event *event, int targets, int flags,
                                      struct evb_publish *publish)
 {
-    publish->history = bus->keeps_history && !(flags & EVBUS_NO_HISTORY);
-    publish->input = targets & EVB_FROM_REDIS ? find_input(bus, event, publish) : NULL;
+    if (!publish->has_room)
+        plan(bus, event, targets, flags, publish);
     int rc = reserve_and_post(bus, event, targets, flags, publish);
     evb_input_unref(publish->input);
+    publish->input = NULL;
     return rc;
 }
 
@@ -625,7 +644,7 @@ static EVB_NOINLINE int post_closing(struct evbus *bus, evbus_event *event, int 
     return rc;
 }
 
-/* `given` is EVB_GIVEN to take over the caller's reference, or 0. */
+/* `given` is EVB_GIVEN to take over the caller's reference unless the call fails, or 0. */
 static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
                                    int targets, int flags, struct evb_publish *publish,
                                    unsigned given)
@@ -634,10 +653,12 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
                  ? evb_publish_post(bus, event, targets, flags, publish)
                  : post_closing(bus, event, targets, flags, publish);
     evb_hazard_set(thread, thread->hazards - 1, bus); /* the event's own handler may free the bus */
-    if (rc != 0 || !(targets & EVB_FROM_LOCAL)) {
-        evb_count(&bus->metrics, EVB_COUNT_published_redis_only, rc == 0);
+    if (rc != 0)
+        return rc;
+    if (!(targets & EVB_FROM_LOCAL)) {
+        evb_count(&bus->metrics, EVB_COUNT_published_redis_only, 1);
         evb_deliver_give_back(event, given);
-        return rc != 0 ? rc : publish->bits;
+        return publish->bits;
     }
     evb_count(&bus->metrics, EVB_COUNT_published_local, 1);
     if (bus->recent.limit)
@@ -653,8 +674,9 @@ static inline int post_and_deliver(struct evbus *bus, struct evb_thread *thread,
 /* ---- entry points ---- */
 
 static EVB_NOINLINE int join_batch(struct evbus *bus, evbus_event *event, int flags,
-                                   const struct evb_publish *publish)
+                                   struct evb_publish *publish)
 {
+    publish->size = event->size;
     if (!evb_bus_is_open(bus) && evb_bus_admits(bus))
         evb_bus_type_hops(bus, event->type, evb_bus_hops(bus, event));
     EVB_FEATURES(batch, feature) {
@@ -676,6 +698,37 @@ __attribute__((cold)) static int count_refusal(evbus *bus, int rc)
     return rc;
 }
 
+/* An event that is larger than the outbox never finds room, so that is no shortage. */
+static void note_shortage(struct evbus *bus, const evbus_event *event,
+                          const struct evb_publish *publish, evbus_sub *backlog)
+{
+    bool by_outbox = publish->size > 0 && publish->size <= (uint64_t)bus->account.max_bytes;
+    struct evb_input *input = backlog || by_outbox ? evb_input_find(bus, event) : NULL;
+    if (!input)
+        return;
+    struct evb_refusal refusal = {.event = event, .obstacle = {bus, backlog}};
+    if (!backlog && publish->follows)
+        refusal.share = evb_account_share(&bus->account, publish->size);
+    if (!backlog && publish->part && bus->wants_redis)
+        refusal.interrupted_us = evb_outbox_interrupted_us(&publish->part->redis.outbox);
+    evb_shortage_refuse(input, &refusal);
+    evb_input_unref(input);
+}
+
+/* The exit of every refused call. `backlog` is the one that had no room, or NULL. With
+ * publish.wait, a caller with EVBUS_NO_WAIT is expected to try again. */
+__attribute__((cold)) static int refuse(struct evbus *bus, const evbus_event *event, int flags,
+                                        struct evb_publish *publish, evbus_sub *backlog, int rc)
+{
+    if (publish->counted)
+        return rc;
+    publish->counted = true;
+    if (rc != EVBUS_EFULL)
+        return count_refusal(bus, rc);
+    note_shortage(bus, event, publish, backlog);
+    return flags & EVBUS_NO_WAIT && publish->has_room ? rc : count_refusal(bus, rc);
+}
+
 /* Holds bus->state while an event may be posted: evbus_close() waits for that, so that every
  * accepted event has its report before closing ends. */
 static inline __attribute__((always_inline)) int
@@ -690,78 +743,50 @@ publish_checked(struct evbus *bus, struct evb_thread *thread, evbus_event *event
     return rc;
 }
 
-/* Follow-ups have room of their own, however many other events the outbox holds. */
-static bool has_follow_up_room(const struct evbus *bus, const evbus_event *event,
-                               const struct evb_publish *publish, size_t size)
-{
-    struct evb_input *input = find_input(bus, event, publish);
-    if (!input)
-        return false;
-    int64_t share = evb_account_share(&bus->account, size);
-    bool has_room = atomic_load(&bus->account.reserved) + share <= EVB_WHOLE_OUTBOX ||
-                    evb_flow_may_exceed(input->sub->extra->flow, share);
-    evb_input_unref(input);
-    return has_room;
-}
-
-/* The bytes that the event must find free in the outbox; 0: none. */
-static size_t outbox_demand(const struct evbus *bus, const evbus_event *event,
-                            const struct evb_publish *publish)
-{
-    const struct evb_partition *part = part_of(bus, event, publish);
-    size_t size = evb_item_size(part->prefix_length, event) + (publish->report ? event->size : 0);
-    bool away = bus->account.full == EVB_FULL_OFF && !atomic_load(&part->redis.outbox.up);
-    return away || has_follow_up_room(bus, event, publish, size) ? 0 : size;
-}
-
 static inline struct evb_demand demand_of(const struct evbus *bus, const evbus_event *event,
-                                          int targets, int flags, struct evb_publish *publish)
+                                          int targets, int flags, const struct evb_publish *publish)
 {
     struct evb_demand demand = {.event = event};
-    bool remote = targets & EVB_FROM_REDIS;
-    if (flags & EVBUS_BATCH || (publish->report && !remote))
+    if (flags & EVBUS_BATCH) {
         demand.report_size = event->size;
-    if (flags & EVBUS_BATCH)
         return demand;
-    publish->history = remote && bus->keeps_history && !(flags & EVBUS_NO_HISTORY);
-    if (remote)
-        demand.outbox_size = outbox_demand(bus, event, publish);
+    }
+    if (!(targets & EVB_FROM_REDIS))
+        demand.report_size = publish->size;
+    else if (bus->account.full != EVB_FULL_OFF || atomic_load(&publish->part->redis.outbox.up))
+        demand.outbox_size = publish->size;
+    demand.flow = publish->input ? publish->input->sub->extra->flow : NULL;
     if (targets & EVB_FROM_LOCAL)
         demand.how =
             EVB_FROM_SELF | (has_history(bus, event, publish) ? EVB_FROM_KEPT : EVB_FROM_LOCAL);
     return demand;
 }
 
-/* The bus may be freed during the wait, so a refusal is counted before the reference goes. A caller
- * with EVBUS_NO_WAIT is expected to try again. */
+/* The bus may be freed during the wait, so a refusal is counted before the reference goes. */
 static EVB_NOINLINE int publish_waiting(struct evbus *bus, struct evb_thread *thread,
                                         evbus_event *event, int targets, int flags,
                                         struct evb_publish *publish, unsigned given)
 {
+    plan(bus, event, targets, flags, publish);
     struct evb_demand demand = demand_of(bus, event, targets, flags, publish);
-    bool clear = evb_backpressure_is_clear(bus, &demand), may_wait = !(flags & EVBUS_NO_WAIT);
+    bool clear = evb_backpressure_is_clear(bus, &demand);
+    evbus_sub *backlog = NULL;
     int rc = 0;
     publish->has_room = true;
     publish->how = EVB_ADMITTED;
     if (!clear) {
         evb_bus_ref(bus);
-        rc = evb_backpressure_wait(bus, thread, &demand, may_wait);
+        rc = evb_backpressure_wait(bus, thread, &demand, !(flags & EVBUS_NO_WAIT), &backlog);
     }
-    if (rc == EVBUS_EFULL && demand.outbox_size) {
-        struct evb_input *input = find_input(bus, event, publish);
-        note_refusal(bus, input, demand.outbox_size);
-        evb_input_unref(input);
-    }
-    if (rc == 0)
-        rc = publish_checked(bus, thread, event, targets, flags, publish, given);
-    else
-        evb_deliver_give_back(event, given);
-    if (clear)
-        return rc;
-    if (rc < 0 && (may_wait || rc != EVBUS_EFULL))
-        count_refusal(bus, rc);
-    publish->counted = true;
-    evb_bus_unref(bus);
+    if (rc != 0)
+        refuse(bus, event, flags, publish, backlog, rc);
+    else if ((rc = publish_checked(bus, thread, event, targets, flags, publish, given)) < 0)
+        refuse(bus, event, flags, publish, NULL, rc);
+    evb_input_unref(publish->input);
+    if (backlog)
+        evb_sub_unref(backlog);
+    if (!clear)
+        evb_bus_unref(bus);
     return rc;
 }
 
@@ -771,10 +796,8 @@ static EVB_HOT int publish_held(struct evbus *bus, evbus_event *event, int flags
 {
     struct evb_thread *thread = evb_thread_self();
     int targets = thread ? check_event(bus, thread, event, flags) : EVBUS_ENOMEM;
-    if (targets < 0) {
-        evb_deliver_give_back(event, given);
+    if (targets < 0)
         return targets;
-    }
     if (__builtin_expect(bus->backpressure.wait_ms, 0) && !publish->extra)
         return publish_waiting(bus, thread, event, targets, flags, publish, given);
     return publish_checked(bus, thread, event, targets, flags, publish, given);
@@ -819,7 +842,7 @@ int evb_publish(struct evbus *bus, evbus_event *event, int flags, struct evb_pub
     else if (rc == 0)
         rc = is_watched(bus) ? publish_watched(bus, event, flags, publish)
                              : publish_held(bus, event, flags, publish, 0);
-    return rc < 0 && !publish->counted ? count_refusal(bus, rc) : rc;
+    return rc < 0 ? refuse(bus, event, flags, publish, NULL, rc) : rc;
 }
 
 int evb_publish_batch(struct evbus *bus, evbus_event *event, int flags, struct evb_publish *publish)
@@ -869,7 +892,11 @@ EVB_WHOLE int evbus_publish(evbus *bus, const char *type, const char *json)
     event->type_hash = length == thread->type.length ? thread->type.hash : 0;
     struct evb_publish publish = {0};
     rc = publish_held(bus, event, 0, &publish, EVB_GIVEN);
-    return rc < 0 && !publish.counted ? count_refusal(bus, rc) : rc;
+    if (rc < 0) {
+        refuse(bus, event, 0, &publish, NULL, rc);
+        evb_deliver_give_back(event, EVB_GIVEN);
+    }
+    return rc;
 }
 
 int evbus_publish_event(evbus *bus, evbus_event *event, int flags)

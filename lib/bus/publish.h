@@ -37,16 +37,17 @@ struct evb_publish {
     struct evb_partition *part; /* of the event's type, or of the channel */
     struct evb_input *input;    /* ref: the event is its follow-up; or NULL */
     enum evb_route route;
+    bool follows;  /* an input is to wait for the event */
     bool reserved; /* a follow-up for which the outbox has made room */
     bool history;  /* the caller allows the history to keep the event */
     bool kept;     /* the history will store the event */
     bool local;    /* local subscribers also get the event */
     bool later;    /* a scheduled event: Redis holds it until it is due */
     bool away;     /* dropped because Redis is unreachable and outbox.full=off */
-    bool has_room; /* publish.wait has found room in the outbox: no limit refuses it */
+    bool has_room; /* publish.wait has made the plan and found room: no limit refuses it */
     bool counted;  /* its refusal needs no counting any more */
     uint16_t how;  /* EVB_ADMITTED, or 0 */
-    size_t size;   /* bytes reserved */
+    size_t size;   /* bytes that it takes in the outbox */
     int bits;      /* EVBUS_SENT_REDIS, EVBUS_SENT_OUTBOX or 0 */
 };
 

@@ -12,6 +12,30 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct evb_run { /* what local/shortage.c knows of one delivery, or of one pull of several */
+    /* fixed after init */
+    uint32_t name; /* a hash that is the same in each delivery */
+    int shortages; /* earlier deliveries that were short of room */
+    int inputs;
+
+    /* written when it begins, before `alone_since_us` */
+    unsigned overlaps;       /* the flow's count */
+    bool had_outbox;         /* its follow-ups could fill the whole outbox */
+    const void *found_empty; /* only compared: an obstacle that was empty; or NULL */
+
+    /* atomic */
+    _Atomic int64_t alone_since_us; /* monotonic; 0: not begun, not alone, or hit by an outage */
+    atomic_bool wants_solo;         /* it counts in the flow's `solo_inputs` */
+    atomic_bool excused;            /* it has failed after a passing shortage of room */
+    atomic_int failures;            /* of its inputs */
+    atomic_int refusals;            /* of events that the program has not published again */
+    /* of the last refusal */
+    atomic_int loss;                /* EVB_FLOW_*: what a failure would mean */
+    _Atomic uint32_t event;         /* a hash */
+    _Atomic int64_t share;          /* of a follow-up; else 0 */
+    const void *_Atomic refused_by; /* only compared */
+};
+
 struct evb_input {
     atomic_int refs;
 
@@ -22,13 +46,13 @@ struct evb_input {
     uint64_t term; /* of a leader's event: the term that it was delivered in; else 0 */
 
     /* atomic */
-    atomic_bool closed;      /* it is completed: later events are not its follow-ups */
-    atomic_bool overflowed;  /* the full outbox has dropped a follow-up */
-    atomic_bool lost;        /* a follow-up has ended unconfirmed for another reason */
-    atomic_bool premature;   /* a pull has completed it while another thread was handling it */
-    atomic_int unsafe;       /* follow-ups that it has to wait for */
-    _Atomic int64_t output;  /* the outbox share of all its follow-ups (local/flow.h) */
-    _Atomic int64_t refused; /* that of the last one that the full outbox has refused */
+    atomic_bool closed;     /* it is completed: later events are not its follow-ups */
+    atomic_bool overflowed; /* the full outbox has dropped a follow-up */
+    atomic_bool lost;       /* a follow-up has ended unconfirmed for another reason */
+    atomic_bool premature;  /* a pull has completed it while another thread was handling it */
+    atomic_int unsafe;      /* follow-ups that it has to wait for */
+    _Atomic int64_t output; /* the outbox share of all its follow-ups (local/flow.h) */
+    struct evb_run run;
     /* Ref, or NULL. It has the follow-ups of a thread that took several inputs in one call. */
     struct evb_input *_Atomic batch;
 

@@ -2,6 +2,7 @@
 #include "local/call.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "local/shortage.h"
 #include <assert.h>
 
 /* Ends the stages from `first` outwards. */
@@ -98,11 +99,15 @@ bool evb_call_begin(struct evb_call *call)
         }
     if (call->is_expired)
         end_from(call, 0, &(struct evb_result){.answer = EVB_ANSWER_HANDLED});
+    else if (evb_event_input(call->event))
+        evb_shortage_begin_call(call->event->input);
     return !call->is_expired;
 }
 
 void evb_call_end(struct evb_call *call, const struct evb_result *result)
 {
+    if (evb_event_input(call->event))
+        evb_shortage_end_call(call->event->input);
     call->outcome = result->answer;
     end_from(call, 0, result);
 }

@@ -2,16 +2,15 @@
 #include "local/flow.h"
 #include "base/clock.h"
 
-static bool is_exempt(const struct evb_flow *flow)
-{
-    return atomic_load(&flow->ended) ||
-           (flow->runs_offline && atomic_load(flow->all->mode) == EVBUS_MODE_DEGRADED);
-}
-
 /* `pending` can exceed `reserved`: its follow-ups may be in the outbox of another bus. */
 static bool has_room(const struct evb_flow *flow, int64_t pending, int running)
 {
     int64_t expected = atomic_load(&flow->expected), half = EVB_WHOLE_OUTBOX / 2;
+    if (atomic_load(&flow->solo))
+        return pending == 0 && running == 0;
+    int width = atomic_load(&flow->width);
+    if (width && running >= width / EVB_FLOW_CALL)
+        return false;
     if (pending > 0 && (pending >= half || atomic_load(flow->all->reserved) >= half))
         return false;
     return expected == 0 || running < (EVB_WHOLE_OUTBOX - pending) / expected;
@@ -24,18 +23,33 @@ void evb_flow_resume(struct evb_flow *flow)
     flow->post(flow);
 }
 
+/* The job checks the obstacle, whose lock cannot be taken here. */
+static void block_for_pause(struct evb_flow *flow)
+{
+    int64_t below = 0;
+    if (!atomic_compare_exchange_strong(&flow->resume_below, &below, 1))
+        return;
+    if (atomic_load(&flow->pending) == 0 && !atomic_load(&flow->is_stuck))
+        atomic_store(&flow->progress_ms, evb_clock_rough_ms());
+    evb_flow_resume(flow);
+}
+
 /* The conditions are read again after blocking, because another thread may have changed them before
  * it could see the block. */
 bool evb_flow_admits(struct evb_flow *flow, int running)
 {
     int64_t pending = atomic_load(&flow->pending), below = 0;
-    if (has_room(flow, pending, running) || is_exempt(flow))
+    if (atomic_load(&flow->paused) && !evb_flow_is_exempt(flow)) {
+        block_for_pause(flow);
+        return false;
+    }
+    if (has_room(flow, pending, running) || evb_flow_is_exempt(flow))
         return true;
     if (pending == 0)
         return false;
     if (atomic_compare_exchange_strong(&flow->resume_below, &below, pending / 2 + 1))
         below = pending / 2 + 1;
-    if (atomic_load(&flow->pending) < below || is_exempt(flow))
+    if (atomic_load(&flow->pending) < below || evb_flow_is_exempt(flow))
         evb_flow_resume(flow);
     return false;
 }
@@ -65,10 +79,26 @@ void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed)
         atomic_store(&flow->expected, decayed > EVB_WHOLE_OUTBOX / NEGLIGIBLE ? decayed : 0);
 }
 
+static bool was_short(const struct evb_flow *flow)
+{
+    return atomic_load(&flow->expected) > 0 || atomic_load(&flow->solo);
+}
+
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share)
 {
-    return atomic_load(&flow->expected) > 0 &&
-           atomic_load(&flow->pending) + share <= EVB_WHOLE_OUTBOX;
+    return was_short(flow) && atomic_load(&flow->pending) + share <= EVB_WHOLE_OUTBOX;
+}
+
+bool evb_flow_has_whole_outbox(const struct evb_flow *flow)
+{
+    return atomic_load(&flow->pending) == 0 &&
+           (was_short(flow) || atomic_load(flow->all->reserved) == 0);
+}
+
+bool evb_flow_is_exempt(const struct evb_flow *flow)
+{
+    return atomic_load(&flow->ended) ||
+           (flow->runs_offline && atomic_load(flow->all->mode) == EVBUS_MODE_DEGRADED);
 }
 
 bool evb_flow_is_blocked(const struct evb_flow *flow)
@@ -76,9 +106,14 @@ bool evb_flow_is_blocked(const struct evb_flow *flow)
     return atomic_load(&flow->resume_below) != 0;
 }
 
+bool evb_flow_waits_for_room(const struct evb_flow *flow)
+{
+    return atomic_load(&flow->paused) && evb_flow_is_blocked(flow);
+}
+
 int64_t evb_flow_stalled_ms(const struct evb_flow *flow)
 {
-    if (atomic_load(&flow->pending) == 0)
+    if (atomic_load(&flow->pending) == 0 && !evb_flow_waits_for_room(flow))
         return 0;
     return evb_clock_rough_ms() - atomic_load(&flow->progress_ms);
 }

@@ -2,6 +2,7 @@
  * flow.h - flow control for a subscription whose events are inputs (event/event_input.h). It starts
  * no event while its follow-ups wait in an outbox that follow-ups have half filled. A subscription
  * without waiting follow-ups is never blocked, so the last stage of a chain always drains.
+ * After a refused publish call it also pauses until there is room (shortage.h).
  *
  * Amounts are shares of an outbox, so that one number covers both its limits. Any thread; no lock.
  */
@@ -9,6 +10,7 @@
 #define EVB_FLOW_H
 #include "base/list.h"
 #include "base/loop.h"
+#include "base/timer.h"
 #include <evbus.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -16,20 +18,51 @@
 
 #define EVB_WHOLE_OUTBOX (INT64_C(1) << 44)
 
+enum { EVB_FLOW_RETURNING = 128, EVB_FLOW_OPTIONAL = 4 };
+enum { EVB_FLOW_CALL = 8 }; /* `width` counts in parts of a call */
+
 enum evb_flow_loss {
+    EVB_FLOW_NO_LOSS,
     EVB_FLOW_UNCONFIRMED, /* the input is redelivered */
-    EVB_FLOW_OVERFLOW,    /* likewise: calls that ran together have overflowed the outbox */
+    EVB_FLOW_OVERFLOW,    /* likewise: calls that ran together, or an outage, caused an overflow */
     EVB_FLOW_TOO_MUCH,    /* its call alone overflows the outbox, so it is not redelivered */
     EVB_FLOW_PREMATURE,   /* it was completed before its handling ended */
+    /* Its handler has failed after a refusal. The first two redeliver it. */
+    EVB_FLOW_OUTBOX_FULL,
+    EVB_FLOW_BACKLOG_FULL,
+    EVB_FLOW_OUTBOX_TOO_SMALL,
+    EVB_FLOW_BACKLOG_TOO_SMALL,
     EVB_FLOW_LOSSES
+};
+
+struct evb_obstacle {   /* what had no room for an event */
+    evbus *bus;         /* NULL: nothing */
+    evbus_sub *backlog; /* NULL: the outbox of `bus` */
+};
+
+struct evb_level { /* of an obstacle */
+    int64_t events;
+    bool is_full;
+    bool is_low; /* at most half of it is taken */
+};
+
+struct evb_pause {               /* zeroed: none has begun */
+    int64_t first, lowest;       /* the obstacle's events */
+    int64_t began_ms, lowest_ms; /* monotonic */
+    bool is_contested;           /* other publishers take the room that becomes free */
 };
 
 struct evb_flows { /* of a bus */
     /* fixed after init */
     const _Atomic int64_t *reserved; /* borrowed: the share of its outbox that follow-ups have */
     const atomic_int *mode;          /* borrowed: EVBUS_MODE_* */
-    bool (*post)(evbus *bus, struct evb_job *job);           /* false: the bus is closed */
-    void (*report)(evbus_sub *sub, enum evb_flow_loss loss); /* on the loop */
+    bool (*post)(evbus *bus, struct evb_job *job);             /* false: the bus is closed */
+    void (*report)(evbus_sub *sub, enum evb_flow_loss loss);   /* takes the subscription's lock */
+    struct evb_level (*measure)(struct evb_obstacle obstacle); /* takes its lock */
+    void (*ref)(evbus *bus);
+    void (*unref)(void *bus);
+
+    struct evb_timer timer; /* loop only: checks the paused subscriptions */
 
     atomic_int waiting; /* completed inputs that wait for their follow-ups */
 };
@@ -41,6 +74,7 @@ struct evb_flow {
     bool runs_offline;     /* it has an outage fallback, which is never blocked */
     struct evb_job job;    /* clears `posted`, then `resume_below`, and resumes the subscription */
     void (*post)(struct evb_flow *flow); /* posts `job` */
+    void (*end)(struct evb_flow *flow);  /* the subscription has ended; no lock is held */
 
     /* atomic */
     _Atomic int64_t pending;      /* share of its follow-ups that are in an outbox */
@@ -52,14 +86,33 @@ struct evb_flow {
     atomic_bool ended;            /* the subscription only drops its backlog now */
     atomic_bool has_parked;       /* `parked` is not empty */
 
+    /* atomic; see shortage.c */
+    atomic_bool paused;       /* no event starts before the loop has checked `obstacle` */
+    atomic_bool has_obstacle; /* `obstacle` is set */
+    atomic_bool is_stuck;     /* the last pause ended without room */
+    atomic_int timeouts;      /* such pauses since a run last succeeded */
+    atomic_bool solo;         /* each call runs alone, with `pending` at 0 */
+    atomic_int solo_inputs;   /* open inputs that need that */
+    atomic_int calls, peak;   /* that are running, and their largest number */
+    atomic_int width;         /* the limit of `calls`; 0: none */
+    atomic_uint overlaps;     /* calls that began beside another */
+    _Atomic uint32_t returning[EVB_FLOW_RETURNING]; /* a cache of inputs that were short of room */
+    /* Only compared: obstacles despite whose refusal the handler has succeeded. */
+    const void *_Atomic optional[EVB_FLOW_OPTIONAL];
+    atomic_uint optional_count;
+
+    /* under the subscription's lock */
+    struct evb_obstacle obstacle;         /* ref: of the last refusal */
+    int64_t reported_ms[EVB_FLOW_LOSSES]; /* monotonic: when a loss was last logged */
+    int64_t unreported[EVB_FLOW_LOSSES];  /* losses since then */
+
     /* under its queue's lock */
     struct evb_node parked; /* inputs that were due to be taken while it was blocked */
     struct evb_node node;   /* in the queue, while there are any */
 
     /* loop only */
-    bool job_parked;                      /* the backlog's job waits for `job` */
-    int64_t reported_ms[EVB_FLOW_LOSSES]; /* monotonic: when a loss was last logged */
-    int64_t unreported[EVB_FLOW_LOSSES];  /* losses since then */
+    bool job_parked; /* the backlog's job waits for `job` */
+    struct evb_pause pause;
 };
 
 /* If the subscription is blocked, makes it check again soon. */
@@ -81,8 +134,13 @@ void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed);
 /* Whether a follow-up may exceed what other subscriptions have left of the outbox. This lets a call
  * that has overflowed succeed when it is repeated. */
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share);
+/* Whether a call that starts now could fill its bus's outbox with follow-ups. */
+bool evb_flow_has_whole_outbox(const struct evb_flow *flow);
+bool evb_flow_is_exempt(const struct evb_flow *flow); /* nothing blocks it now */
 bool evb_flow_is_blocked(const struct evb_flow *flow);
-/* For how long none of its follow-ups has left the outbox; 0: it has none there. */
+bool evb_flow_waits_for_room(const struct evb_flow *flow); /* it is blocked by a pause */
+/* For how long none of its follow-ups has left the outbox, or its obstacle has not drained; 0: it
+ * waits for neither. */
 int64_t evb_flow_stalled_ms(const struct evb_flow *flow);
 
 #endif

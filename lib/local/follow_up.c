@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/drop.h"
 #include "base/fork.h"
+#include "local/shortage.h"
 
 static struct evb_flow *flow_of(const struct evb_input *input)
 {
@@ -18,6 +19,7 @@ static void input_free(struct evb_input *input)
 {
     if (is_inherited(input)) /* its locks may have been held at the fork */
         return;
+    evb_shortage_leave(input);
     evb_input_unref(atomic_load(&input->batch));
     evb_sub_unref(input->sub);
     evb_free(input->dropped);
@@ -39,6 +41,8 @@ bool evb_input_attach(evbus_event *event, evbus_sub *sub)
 {
     event->input = input_new(sub);
     event->is_input = event->input != NULL;
+    if (event->input)
+        evb_shortage_arrive(event->input, event);
     return event->input != NULL;
 }
 
@@ -55,8 +59,10 @@ evbus_event *evb_input_alias(evbus_event *event, evbus_sub *sub)
 
 void evb_input_close(struct evb_input *input)
 {
-    if (input)
-        atomic_store_explicit(&input->closed, true, memory_order_relaxed);
+    if (!input || atomic_load_explicit(&input->closed, memory_order_relaxed))
+        return;
+    evb_shortage_close(input);
+    atomic_store_explicit(&input->closed, true, memory_order_relaxed);
 }
 
 /* ---- waiting ---- */
@@ -104,17 +110,19 @@ static bool is_clear(const struct evb_input *input)
                       !atomic_load(&input->lost));
 }
 
-/* Reports a loss. True: the input must be redelivered. */
-static bool must_repeat(const struct evb_input *input)
+/* Reports what `run`, the input or its batch, has lost. True: the input must be redelivered. */
+static bool must_repeat(const struct evb_input *input, const struct evb_input *run)
 {
-    if (is_clear(input))
+    if (is_clear(run))
         return false;
-    bool overflowed = atomic_load(&input->overflowed), lost = atomic_load(&input->lost);
-    bool too_much = overflowed && atomic_load(&input->output) > EVB_WHOLE_OUTBOX;
+    bool overflowed = atomic_load(&run->overflowed), lost = atomic_load(&run->lost);
+    bool too_much = overflowed && evb_shortage_is_too_much(run, atomic_load(&run->output));
     if (overflowed || lost)
-        flow_of(input)->all->report(input->sub, too_much     ? EVB_FLOW_TOO_MUCH
-                                                : overflowed ? EVB_FLOW_OVERFLOW
-                                                             : EVB_FLOW_UNCONFIRMED);
+        flow_of(run)->all->report(run->sub, too_much     ? EVB_FLOW_TOO_MUCH
+                                            : overflowed ? EVB_FLOW_OVERFLOW
+                                                         : EVB_FLOW_UNCONFIRMED);
+    if (overflowed && !too_much)
+        evb_shortage_remember(input);
     return lost || (overflowed && !too_much);
 }
 
@@ -144,10 +152,13 @@ static void finish_job(struct evb_job *job)
     struct evb_input *input = evb_container(job, struct evb_input, job);
     if (input->done && enlist(input))
         return;
-    note_call(input);
+    bool excused = atomic_load(&input->run.excused);
+    if (!excused)
+        note_call(input);
     if (atomic_load(&input->premature))
         flow_of(input)->all->report(input->sub, EVB_FLOW_PREMATURE);
-    bool safe = input->done && !must_repeat(input) && !must_repeat(atomic_load(&input->batch));
+    bool safe = input->done && !excused && !must_repeat(input, input) &&
+                !must_repeat(input, atomic_load(&input->batch));
     if (safe) {
         confirm_drops(input);
         confirm_drops(atomic_load(&input->batch));
@@ -162,8 +173,9 @@ bool evb_input_await(struct evb_input *input, void (*done)(struct evb_input *inp
     if (!input)
         return false;
     evb_input_close(input);
+    evb_shortage_finish(input);
     if (is_clear(input) && is_clear(atomic_load(&input->batch)) &&
-        !atomic_load(&input->premature)) {
+        !atomic_load(&input->premature) && !atomic_load(&input->run.excused)) {
         note_call(input);
         return false;
     }
@@ -276,22 +288,6 @@ void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum
     evb_input_unref(input);
 }
 
-void evb_input_refuse(struct evb_input *input, int64_t share)
-{
-    atomic_store(&input->refused, share);
-}
-
-void evb_input_note_result(struct evb_input *input, const struct evb_result *result)
-{
-    if (result->answer != EVB_ANSWER_FAILED || result->permanent || !input)
-        return;
-    int64_t refused = atomic_load(&input->refused), output = atomic_load(&input->output) + refused;
-    if (refused == 0 || output > EVB_WHOLE_OUTBOX) /* alone, it would overflow again */
-        return;
-    atomic_store(&input->output, output);
-    note_overflow(input);
-}
-
 /* ---- threads that take inputs from a queue ---- */
 
 /* Replaces the thread's input, unless `only` is set and that is from another queue. Takes the
@@ -309,6 +305,8 @@ static void replace_pull(struct evb_thread *thread, const evbus_queue *only,
         atomic_store(&pull->queue, input ? input->sub->queue : NULL);
     }
     pthread_mutex_unlock(&pull->lock);
+    if (old && old->run.inputs > 1 && !is_inherited(old))
+        evb_shortage_finish(old);
     evb_input_unref(old);
 }
 
@@ -320,9 +318,12 @@ void evb_input_note_pull(struct evb_thread *thread, evbus_event *const events[],
     for (int i = 0; i < count; i++)
         if (evb_event_input(events[i])) {
             last = events[i]->input;
+            evb_shortage_begin_pull(last, 1);
             inputs++;
         }
     struct evb_input *batch = inputs > 1 ? input_new(last->sub) : NULL;
+    if (batch)
+        evb_shortage_begin_pull(batch, inputs);
     for (int i = 0; batch && i < count; i++)
         if (evb_event_input(events[i]))
             atomic_store(&events[i]->input->batch, evb_input_ref(batch));

@@ -22,7 +22,7 @@ evbus_event *evb_input_alias(evbus_event *event, evbus_sub *sub);
 void evb_input_close(struct evb_input *input);
 /* The input is to be acknowledged; once. False: that can be done now (always for NULL). True:
  * done() follows on the loop, unless the bus closes first. If its `safe` is false, a follow-up is
- * lost and the input must be redelivered. */
+ * lost or a failure is excused (shortage.h), and the input must be redelivered. */
 bool evb_input_await(struct evb_input *input, void (*done)(struct evb_input *input, bool safe));
 void evb_input_cancel(struct evb_input *input); /* done() is not called; loop only; NULL is fine */
 
@@ -35,11 +35,6 @@ bool evb_input_is_job(const void *bus, const evbus_event *event);
 void evb_input_add(struct evb_input *input, int64_t share, bool awaited);
 /* It has left the outbox. Releases the caller's reference. */
 void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum evb_fate fate);
-/* The full outbox has refused a follow-up, and the program knows. */
-void evb_input_refuse(struct evb_input *input, int64_t share);
-/* For subscriptions without retries, before evb_input_await(): a failure after such a refusal
- * counts as an overflow, so that the input is redelivered. NULL is fine. */
-void evb_input_note_result(struct evb_input *input, const struct evb_result *result);
 
 /* The thread has taken these events from a queue: what it publishes now follows their inputs. */
 void evb_input_note_pull(struct evb_thread *thread, evbus_event *const events[], int count);

@@ -161,7 +161,7 @@ void evb_sub_end(evbus_sub *sub)
     atomic_compare_exchange_strong(&sub->state, &live, EVB_SUB_ENDING);
     if (sub->extra->flow) { /* its backlog must be dropped */
         atomic_store(&sub->extra->flow->ended, true);
-        evb_flow_resume(sub->extra->flow);
+        sub->extra->flow->end(sub->extra->flow);
     }
     if (atomic_load(&sub->state) == EVB_SUB_ENDING)
         try_end(sub);

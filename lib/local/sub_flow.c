@@ -1,13 +1,30 @@
 /* sub_flow.c - resumes a subscription that flow control (flow.h) has blocked. */
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/err.h"
-#include "local/sub.h"
+#include "local/shortage.h"
+
+enum { CHECK_MOST_MS = 50 };
+
+/* Nothing announces an empty backlog, so a pause is checked, less often the longer it lasts. */
+static bool stays_paused(struct evb_flow *flow)
+{
+    if (!atomic_load(&flow->paused) || evb_flow_is_exempt(flow) || evb_shortage_may_resume(flow))
+        return false;
+    int64_t wait_ms = (evb_clock_mono_ms() - flow->pause.began_ms) / 8 + 1;
+    evb_timer_within(&flow->all->timer, wait_ms < CHECK_MOST_MS ? wait_ms : CHECK_MOST_MS);
+    return true;
+}
 
 static void resume_job(struct evb_job *job)
 {
     struct evb_flow *flow = evb_container(job, struct evb_flow, job);
     evbus_sub *sub = flow->sub;
     atomic_store(&flow->posted, false);
+    if (stays_paused(flow)) {
+        evb_sub_unref(sub);
+        return;
+    }
     atomic_store(&flow->resume_below, 0);
     if (flow->job_parked)
         evb_loop_post(sub->loop, &sub->backlog->job);
@@ -27,6 +44,12 @@ static void post_resume(struct evb_flow *flow)
         evb_sub_unref(flow->sub);
 }
 
+static void end(struct evb_flow *flow)
+{
+    evb_shortage_forget(flow);
+    evb_flow_resume(flow);
+}
+
 int evb_sub_make_flow(evbus_sub *sub, struct evb_flows *all, bool runs_offline)
 {
     struct evb_flow *flow = sub->extra->flow = evb_alloc(sizeof *flow);
@@ -36,7 +59,8 @@ int evb_sub_make_flow(evbus_sub *sub, struct evb_flows *all, bool runs_offline)
                               .sub = sub,
                               .runs_offline = runs_offline,
                               .job.run = resume_job,
-                              .post = post_resume};
+                              .post = post_resume,
+                              .end = end};
     evb_list_init(&flow->parked);
     evb_list_init(&flow->node);
     return 0;

@@ -5,6 +5,7 @@
 #include "event/seen.h"
 #include "local/call.h"
 #include "local/follow_up.h"
+#include "local/shortage.h"
 #include <stdio.h>
 
 static void lock(struct evb_claim_sub *claims)
@@ -293,10 +294,11 @@ static bool begin_call(struct evb_call *call)
 }
 
 /* A returned event keeps its claim and its turn. It is released to others if the subscription takes
- * no more. */
+ * no more. An excused failure ends like a success whose follow-ups are lost. */
 static void end_call(struct evb_call *call, const struct evb_result *result)
 {
     bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
+    bool excused = evb_shortage_excuses(evb_event_input(call->event), result);
     if (!returned)
         evb_input_close(evb_event_input(call->event));
     call->redelivered =
@@ -309,7 +311,7 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
         leave_call(call->claim, EVB_CLAIM_ENDED, EVB_CALL_NONE);
     else
         leave_call(call->claim, EVB_CLAIM_ENDED,
-                   result->answer == EVB_ANSWER_HANDLED ? 0 : EVB_CALL_FAILED);
+                   result->answer == EVB_ANSWER_HANDLED || excused ? 0 : EVB_CALL_FAILED);
 }
 
 const struct evb_stage evb_claim_stage = {begin_call, end_call};

@@ -7,6 +7,7 @@
 #include "base/fork.h"
 #include "base/json.h"
 #include "local/follow_up.h"
+#include "local/shortage.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -167,6 +168,7 @@ static void keep_reason(struct evb_hold *hold, const char *reason)
 
 static int conclude(evbus_event *event, const struct evb_result *result)
 {
+    static const struct evb_result returned = {.answer = EVB_ANSWER_NOT_CALLED};
     struct evb_hold *hold = hold_of(event->delivery);
     if (hold->bus->generation != evb_fork_generation())
         return evb_fail(EVBUS_EFORK, "the event was delivered to the parent process");
@@ -175,6 +177,8 @@ static int conclude(evbus_event *event, const struct evb_result *result)
     if (is_overdue(hold) || atomic_load(&hold->state) == TIMED_OUT)
         return evb_fail(EVBUS_ENOENT,
                         "the event has timed out (option timeout): it counts as failed");
+    if (evb_shortage_excuses(hold->input, result))
+        result = &returned;
     int state = result->answer == EVB_ANSWER_FAILED       ? (result->permanent ? REJECTED : FAILED)
                 : result->answer == EVB_ANSWER_NOT_CALLED ? RETURNED
                 : hold->is_expired                        ? DISCARDED

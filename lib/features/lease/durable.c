@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "local/call.h"
-#include "local/follow_up.h"
+#include "local/shortage.h"
 #include "base/timer.h"
 #include "bus/recover.h"
 #include "bus/subscribe.h"
@@ -85,7 +85,7 @@ static bool begin_call(struct evb_call *call)
 
 static void end_call(struct evb_call *call, const struct evb_result *result)
 {
-    evb_input_note_result(evb_event_input(call->event), result);
+    evb_shortage_excuses(evb_event_input(call->event), result);
     if (result->answer != EVB_ANSWER_NOT_CALLED)
         call->sub->extra->handled(call->sub, evb_seen_key(call->event),
                                   evb_event_input(call->event));

@@ -20,6 +20,7 @@
 #include "features/replay/replay.h"
 #include "local/call.h"
 #include "local/follow_up.h"
+#include "local/shortage.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -205,7 +206,7 @@ static void take_back(struct evb_call *call)
 
 static void end_call(struct evb_call *call, const struct evb_result *result)
 {
-    evb_input_note_result(evb_event_input(call->event), result);
+    evb_shortage_excuses(evb_event_input(call->event), result);
     if (result->answer == EVB_ANSWER_NOT_CALLED)
         take_back(call);
     else if (term_of(call->event))

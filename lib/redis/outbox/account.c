@@ -82,8 +82,17 @@ static int64_t headroom(int64_t limit, int64_t at_least)
     return limit / 8 < at_least ? at_least : limit / 8;
 }
 
-bool evb_account_has_room(const struct evb_account *account, size_t size)
+static bool fits_follow_up(int64_t reserved, int64_t share, const struct evb_flow *flow)
 {
+    return reserved + share <= EVB_WHOLE_OUTBOX || evb_flow_may_exceed(flow, share);
+}
+
+bool evb_account_has_room(const struct evb_account *account, size_t size,
+                          const struct evb_flow *flow)
+{
+    if (flow &&
+        fits_follow_up(atomic_load(&account->reserved), evb_account_share(account, size), flow))
+        return true;
     return kept_events(account) < event_limit(account) &&
            kept_bytes(account) + (int64_t)size <= byte_limit(account);
 }
@@ -112,10 +121,11 @@ int64_t evb_account_share(const struct evb_account *account, size_t size)
     return by_count > by_size ? by_count : by_size;
 }
 
-bool evb_account_admit_follow_up(struct evb_account *account, size_t size, bool may_exceed)
+bool evb_account_admit_follow_up(struct evb_account *account, size_t size,
+                                 const struct evb_flow *flow)
 {
     int64_t share = evb_account_share(account, size);
-    if (atomic_fetch_add(&account->reserved, share) + share > EVB_WHOLE_OUTBOX && !may_exceed) {
+    if (!fits_follow_up(atomic_fetch_add(&account->reserved, share), share, flow)) {
         atomic_fetch_sub(&account->reserved, share);
         return false;
     }

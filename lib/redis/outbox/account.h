@@ -10,6 +10,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+struct evb_flow;
+
 struct evb_room {
     _Atomic int64_t events, bytes;
 };
@@ -63,16 +65,19 @@ void evb_account_init(struct evb_account *account, void (*water)(bool high, void
 int64_t evb_account_events(const struct evb_account *account);
 int64_t evb_account_bytes(const struct evb_account *account);
 
-/* Whether an event would fit now; and the same for a report, with a margin for other threads. */
-bool evb_account_has_room(const struct evb_account *account, size_t size);
+/* Whether an event would fit now, as a follow-up of `flow` if that is not NULL; and the same for a
+ * report, with a margin for other threads. */
+bool evb_account_has_room(const struct evb_account *account, size_t size,
+                          const struct evb_flow *flow);
 bool evb_account_has_report_room(const struct evb_account *account, size_t size);
 /* Reserves room for an event. False: there is none. */
 bool evb_account_admit(struct evb_account *account, size_t size);
 /* The part of the outbox that an event of `size` bytes takes, by count or by size. */
 int64_t evb_account_share(const struct evb_account *account, size_t size);
 /* Reserves room for a follow-up, however many other events there are. False: follow-ups alone fill
- * the outbox, and `may_exceed` is not set. */
-bool evb_account_admit_follow_up(struct evb_account *account, size_t size, bool may_exceed);
+ * the outbox, and `flow` may not exceed that. */
+bool evb_account_admit_follow_up(struct evb_account *account, size_t size,
+                                 const struct evb_flow *flow);
 /* Reserves room for a report without an outbox entry, under any policy. False: there is none. */
 bool evb_account_admit_report(struct evb_account *account, size_t size);
 /* The same for the report of a dropped event. It takes no room from events: in a flood, each report

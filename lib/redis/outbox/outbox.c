@@ -7,6 +7,7 @@
 #include "base/thread.h"
 #include "config/config.h"
 #include "local/follow_up.h"
+#include "local/shortage.h"
 
 enum evb_admission evb_outbox_admit(struct evb_outbox *outbox, size_t size)
 {
@@ -237,12 +238,19 @@ static enum evb_fate fate_of(int outcome, int error)
                                              : EVB_FATE_UNCONFIRMED;
 }
 
+int64_t evb_outbox_interrupted_us(const struct evb_outbox *outbox)
+{
+    return atomic_load(&outbox->up) ? atomic_load(&outbox->resumed_us) : INT64_MAX;
+}
+
 static void release_input(struct evb_outbox *outbox, struct evb_item *item, enum evb_fate fate)
 {
     int64_t share = evb_account_share(outbox->account, item->size);
     if (item->reserved)
         atomic_fetch_sub(&outbox->account->reserved, share);
     atomic_fetch_sub(&outbox->account->follow_ups, 1);
+    if (share <= EVB_WHOLE_OUTBOX && atomic_load(&item->input->output) > EVB_WHOLE_OUTBOX)
+        evb_shortage_note_outage(item->input, evb_outbox_interrupted_us(outbox));
     evb_input_remove(item->input, share, item->awaited, fate);
     item->input = NULL;
 }

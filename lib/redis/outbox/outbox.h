@@ -68,6 +68,8 @@ struct evb_outbox {
 
     /* any thread */
     struct evb_tail tail;
+    /* Monotonic: when the link last came up, or Redis last refused an event for now. */
+    _Atomic int64_t resumed_us;
     uint64_t accepted_seq;    /* under the lock of `spool`: the last number assigned */
     atomic_int up;            /* the link is READY */
     struct evb_window window; /* acknowledged events; they yield room to the others */
@@ -159,6 +161,8 @@ void evb_outbox_overtake(struct evb_outbox *outbox);
 
 /* ---- outbox_rewind.c: resending ---- */
 
+/* Monotonic: when the outbox was last unable to send; INT64_MAX: it is now. Any thread. */
+int64_t evb_outbox_interrupted_us(const struct evb_outbox *outbox);
 /* Queues the refused events again. No reply may be pending. */
 void evb_outbox_retry(struct evb_outbox *outbox);
 /* Queues all unacknowledged events again. Without `may_resend`, events that Redis may have end as

@@ -1,4 +1,5 @@
 /* outbox_reply.c - what the replies of Redis mean for the written events. Loop only. */
+#include "base/clock.h"
 #include "base/err.h"
 #include "redis/conn/error.h"
 #include "redis/outbox/outbox.h"
@@ -102,6 +103,7 @@ static void put_off(struct evb_outbox *outbox, struct evb_item *item)
 {
     item->state = EVB_ITEM_REFUSED;
     outbox->refused++;
+    atomic_store(&outbox->resumed_us, evb_clock_mono_us());
     if (!item->scripted && item->seq < outbox->script_seq)
         item->plain = true; /* the script would take it for a duplicate */
     if (item->sent == EVB_ITEM_SENT)

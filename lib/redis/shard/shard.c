@@ -57,6 +57,8 @@ void evb_redis_enter(struct evb_redis *redis, enum evb_redis_state to, const cha
         return;
     }
     atomic_store(&redis->state, to);
+    if (to == EVB_REDIS_READY)
+        atomic_store(&redis->outbox.resumed_us, evb_clock_mono_us());
     atomic_store(&redis->outbox.up, to == EVB_REDIS_READY);
     evb_log(redis->log, EVBUS_LOG_DEBUG, "redis: %s -> %s (%s)", evb_redis_state_name(from),
             evb_redis_state_name(to), why);

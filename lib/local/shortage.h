@@ -1,0 +1,54 @@
+/*
+ * shortage.h - decides what a shortage of room means for an input (event/event_input.h).
+ *
+ * The input is redelivered, unless its run had all the room that it can ever get: it ran alone,
+ * began with the outbox or backlog empty, and Redis was accepting events. An input that is short of
+ * room three times is given such a run. Any thread, with no lock held unless noted. Lock: the
+ * subscription's.
+ */
+#ifndef EVB_SHORTAGE_H
+#define EVB_SHORTAGE_H
+#include "event/event.h"
+#include "event/event_input.h"
+#include "local/sub.h"
+
+struct evb_refusal { /* of a publish call; the pointers are borrowed */
+    const evbus_event *event;
+    struct evb_obstacle obstacle;
+    int64_t share;          /* of a follow-up that the outbox has refused; else 0 */
+    int64_t interrupted_us; /* as for evb_shortage_note_outage() */
+};
+
+/* The input of this event was created. Locks may be held. */
+void evb_shortage_arrive(struct evb_input *input, const evbus_event *event);
+/* Its run begins, in a pull or in a handler call. evb_shortage_end_call() follows the latter. */
+void evb_shortage_begin_pull(struct evb_input *input, int inputs);
+void evb_shortage_begin_call(struct evb_input *input);
+void evb_shortage_end_call(struct evb_input *input);
+/* It is being closed; or freed, with or without that. Locks may be held. */
+void evb_shortage_close(struct evb_input *input);
+void evb_shortage_leave(struct evb_input *input);
+
+/* The outbox of its output was last unable to send at this monotonic time. Locks may be held. */
+void evb_shortage_note_outage(struct evb_input *input, int64_t interrupted_us);
+void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refusal);
+/* A run with a refusal publishes an event, which may be the refused one again. */
+void evb_shortage_note_publish(struct evb_input *input, const evbus_event *event, int flags);
+
+/* Whether its follow-ups would overflow the outbox in any other run as well. */
+bool evb_shortage_is_too_much(const struct evb_input *input, int64_t output);
+/* It will be redelivered for lack of room. */
+void evb_shortage_remember(const struct evb_input *input);
+/* Call it with the program's result, before the input is closed. True: the failure follows a
+ * passing shortage, so the input must be redelivered without using an attempt. evb_input_await()
+ * then reports it as unsafe. NULL is fine. */
+bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *result);
+/* The input is to be acknowledged, or the pull of a batch has ended. If the handler has succeeded
+ * despite a refusal, that obstacle excuses none of its failures any more. */
+void evb_shortage_finish(const struct evb_input *input);
+
+/* Ends the pause if there is room, or to try another input. False: it goes on. Loop only. */
+bool evb_shortage_may_resume(struct evb_flow *flow);
+void evb_shortage_forget(struct evb_flow *flow); /* the subscription has ended */
+
+#endif

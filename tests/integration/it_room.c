@@ -1,0 +1,571 @@
+/*
+ * it_room.c - a passing shortage of room, in the outbox or a local backlog, costs no input, and a
+ * lasting one does not repeat an input for ever. Groups have retries=0, so a job that uses an
+ * attempt becomes a dead letter.
+ */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 20000, INPUTS = 4, ROOM = 10, OTHER = INPUTS };
+
+static const char *const workers[] = {
+    "group=g retries=0",
+    "claim=c from=all",
+    "durable=d",
+    "leader=l",
+    "group=g retries=0 deliver=workers key=none",
+    "group=g retries=0 ack=explicit concurrency=4 key=none",
+    "claim=c durable=d deliver=workers key=none",
+    "claim=c from=all ack=explicit",
+    "durable=d deliver=workers key=none",
+    "durable=d deliver=inline",
+    "durable=d ack=explicit",
+    "leader=l deliver=workers",
+    "leader=l ack=explicit",
+    "group=g retries=0 ack=call",
+};
+enum { KINDS = 4, WORKERS = sizeof workers / sizeof *workers };
+
+static struct server *server, *far;
+static evbus *bus, *target; /* `target` gets the output, and may be `bus` */
+static evbus_sub *sub, *audit;
+static evbus_queue *queue, *backlog;
+static pthread_t consumer, drainer, feeder;
+static pthread_mutex_t drain_lock = PTHREAD_MUTEX_INITIALIZER;
+static bool is_drained;
+static const char *pattern;
+static int flags, fan_out;
+static int (*work)(evbus_event *input); /* negative: the handler fails */
+static atomic_int calls, failures, done, done_of[INPUTS + 1], order[INPUTS];
+static atomic_bool is_fed; /* no more inputs are needed */
+static int64_t began_us;
+static atomic_int warnings;
+static const char *warning; /* counted in `warnings` */
+
+static int number_of(const evbus_event *input)
+{
+    return (int)strtol(evbus_event_data(input, NULL), NULL, 10);
+}
+
+static int publish_some(evbus_event *input, int count)
+{
+    int rc = 0;
+    for (int i = 0; i < count && rc >= 0; i++) {
+        evbus_event *next = evbus_event_new("next");
+        ck_assert_int_eq(input ? evbus_event_set_input(next, input) : 0, 0);
+        rc = evbus_publish_event(target, next, flags);
+        evbus_event_unref(next);
+    }
+    ck_assert_msg(rc >= 0 || rc == EVBUS_EFULL, "%s", evbus_last_error());
+    return rc;
+}
+
+static int publish_all(evbus_event *input)
+{
+    return publish_some(input, fan_out);
+}
+
+static int handle(evbus_sub *of, evbus_event *input, void *user)
+{
+    (void)of, (void)user;
+    int rc = work(input), number = number_of(input);
+    if (rc >= 0 && number != OTHER) {
+        order[done % INPUTS] = number;
+        done_of[number]++;
+        done++;
+    }
+    failures += rc < 0;
+    calls++;
+    return rc < 0 ? -1 : 0;
+}
+
+static void *consume(void *unused)
+{
+    for (evbus_event *event; evbus_queue_next(queue, -1, &event, NULL) > 0;) {
+        if (strcmp(evbus_event_type(event), "job.run") != 0 || handle(NULL, event, NULL) == 0)
+            evbus_event_ack(event);
+        else
+            evbus_event_nack(event, -1);
+        evbus_event_unref(event);
+    }
+    return unused;
+}
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)level, (void)user;
+    warnings += warning && strstr(line, warning);
+}
+
+static evbus *open_bus(struct server *at, const char *key, const char *value)
+{
+    return server_bus(at, "bus.mode", "hybrid", "workers", "4", "lease.ttl", "1m", "outbox.events",
+                      "20", "reconnect.backoff.max", "100ms", key, value, NULL);
+}
+
+static void start(const char *options, evbus *on)
+{
+    bus = on;
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
+    queue = strstr(options, "ack=") ? evbus_queue_open(bus, NULL) : NULL;
+    sub = queue ? evbus_queue_subscribe(queue, pattern, options, 0)
+                : evbus_subscribe(bus, pattern, options, handle, NULL);
+    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    if (queue)
+        ck_assert_int_eq(pthread_create(&consumer, NULL, consume, NULL), 0);
+}
+
+static void stop(void)
+{
+    ck_assert_msg(evbus_close(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    if (queue)
+        pthread_join(consumer, NULL);
+    if (is_drained)
+        pthread_join(drainer, NULL);
+    evbus_unsubscribe(sub);
+    evbus_unsubscribe(audit);
+    evbus_queue_free(queue);
+    evbus_queue_free(backlog);
+    audit = NULL, backlog = NULL, is_drained = false;
+    bus_end(bus);
+}
+
+static void send_inputs(int from, int to)
+{
+    evbus *sender = server_bus(server, NULL);
+    for (int i = from; i < to; i++) {
+        char number[16];
+        snprintf(number, sizeof number, "%d", i);
+        bus_publish(sender, "job.run", number);
+    }
+    ck_assert_int_eq(evbus_flush(sender, suite_patience(SOON)), 0);
+    bus_end(sender);
+}
+
+/* A bus with publish.wait, and a local subscriber to the output that takes nothing yet. */
+static evbus *open_with_backlog(void)
+{
+    target = server_bus(server, "bus.mode", "hybrid", "workers", "4", "lease.ttl", "1m",
+                        "publish.wait", "1ms", NULL);
+    backlog = evbus_queue_open(target, "size=10");
+    audit = evbus_queue_subscribe(backlog, "next", NULL, 0);
+    ck_assert_msg(audit, "%s", evbus_last_error());
+    return target;
+}
+
+static void *drain(void *unused)
+{
+    for (evbus_event *event; evbus_queue_next(backlog, -1, &event, NULL) > 0;) {
+        pthread_mutex_lock(&drain_lock);
+        evbus_event_unref(event);
+        pthread_mutex_unlock(&drain_lock);
+    }
+    return unused;
+}
+
+static void start_draining(void)
+{
+    ck_assert_int_eq(pthread_create(&drainer, NULL, drain, NULL), 0);
+    is_drained = true;
+}
+
+static void expect_each_done_once(int inputs)
+{
+    expect_count(&done, inputs, SOON);
+    for (int i = 0; i < inputs; i++)
+        ck_assert_msg(done_of[i] == 1, "input %d succeeded %d times", i, done_of[i]);
+    ck_assert_int_eq(evbus_stat(bus, "group_dead"), 0);
+}
+
+/* Each input may have started before the first failure. Without room, a round of them follows at
+ * most every 250 ms. */
+static void expect_pause(void)
+{
+    expect_count(&failures, 1, SOON);
+    watch_count(&calls, 20 * INPUTS, 200);
+    int seen = calls;
+    ck_assert_int_le(seen, INPUTS * (1 + (now_us() - began_us) / 250000));
+}
+
+static void set_up(void)
+{
+    server = server_start("");
+    began_us = now_us();
+    far = NULL;
+    pattern = "job.run";
+    flags = 0;
+    fan_out = 1;
+    work = publish_all;
+    warning = NULL;
+    calls = failures = done = warnings = 0;
+    is_fed = false;
+    for (int i = 0; i < INPUTS; i++)
+        done_of[i] = 0;
+}
+
+static void tear_down(void)
+{
+    if (far) {
+        bus_end(target);
+        server_free(far);
+    }
+    server_free(server);
+}
+
+/* ---- a passing shortage ---- */
+
+static void run_with_full_backlog(const char *options)
+{
+    warning = "will be redelivered when there is room";
+    start(options, open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    send_inputs(0, INPUTS);
+    expect_pause();
+    start_draining();
+    expect_each_done_once(INPUTS);
+    ck_assert_int_ge(warnings, 1);
+    stop();
+}
+
+START_TEST(full_backlog_costs_no_input)
+{
+    run_with_full_backlog(workers[_i]);
+}
+END_TEST
+
+START_TEST(ordered_group_keeps_its_order)
+{
+    pattern = "job.*";
+    run_with_full_backlog("group=g retries=0 key=type deliver=workers");
+    for (int i = 0; i < INPUTS; i++)
+        ck_assert_int_eq(order[i], i);
+}
+END_TEST
+
+static void run_with_full_outbox(const char *options, evbus *full)
+{
+    target = full;
+    fan_out = 9;
+    start(options, open_bus(server, NULL, NULL));
+    send_inputs(0, 1);
+    expect_count(&done, 1, SOON);
+    fan_out = 15;
+    send_inputs(1, INPUTS);
+    expect_pause();
+    server_run(far);
+    expect_each_done_once(INPUTS);
+    stop();
+}
+
+START_TEST(full_outbox_costs_no_input)
+{
+    far = server_plan(false, "");
+    run_with_full_outbox(workers[_i], open_bus(far, "outbox.full", "reject"));
+}
+END_TEST
+
+START_TEST(output_that_inputs_do_not_wait_for_costs_no_input)
+{
+    flags = EVBUS_NO_HISTORY;
+    far = server_plan(false, "");
+    run_with_full_outbox(workers[_i], open_bus(far, "outbox.full", "reject"));
+}
+END_TEST
+
+START_TEST(full_outbox_with_a_file_costs_no_input)
+{
+    char path[200];
+    snprintf(path, sizeof path, "%s/outbox", server->folder);
+    far = server_plan(false, "");
+    run_with_full_outbox(workers[_i], server_bus(far, "bus.mode", "hybrid", "outbox.events", "20",
+                                                 "reconnect.backoff.max", "100ms", "outbox.full",
+                                                 "reject", "outbox.file", path, NULL));
+}
+END_TEST
+
+/* More than the outbox holds, but no faster than a working Redis accepts it. */
+static int publish_paced(evbus_event *input)
+{
+    int rc = 0;
+    for (int i = 0; i < 5 && rc >= 0; i++)
+        if ((rc = publish_some(input, 10)) >= 0 && calls > 0)
+            evbus_flush(target, suite_patience(SOON));
+    return rc;
+}
+
+/* The first rounds drop follow-ups, and the others refuse them. */
+START_TEST(overflow_in_an_outage_redelivers_the_input)
+{
+    bool rejects = _i >= KINDS;
+    far = server_plan(false, "");
+    target = open_bus(far, "outbox.full", rejects ? "reject" : "drop-oldest");
+    work = publish_paced;
+    start(workers[_i % KINDS], open_bus(server, NULL, NULL));
+    send_inputs(0, 1);
+    expect_count(&calls, 1, SOON);
+    ck_assert(!watch_count(&calls, 2, 200));
+    server_run(far);
+    expect_count(&calls, 2, SOON);
+    expect_stat(target, "acked", 20 + 50, SOON);
+    stop();
+    ck_assert_int_eq(calls, 2);
+}
+END_TEST
+
+static bool health_says(void *text)
+{
+    char *json = evbus_health_json(bus);
+    bool says = strstr(json, text) != NULL;
+    evbus_string_free(json);
+    return says;
+}
+
+START_TEST(closing_leaves_the_inputs_to_the_next_process)
+{
+    start(workers[_i], open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    send_inputs(0, INPUTS);
+    expect_pause();
+    if (_i == 0)
+        ck_assert(until(health_says, "job.run starts no events until there is room", SOON));
+    stop();
+    start(workers[_i], target = open_bus(server, NULL, NULL));
+    expect_each_done_once(INPUTS);
+    stop();
+}
+END_TEST
+
+/* ---- what ends as any other result ---- */
+
+static int ignore_refusal(evbus_event *input)
+{
+    ck_assert_int_eq(publish_some(input, 1), EVBUS_EFULL);
+    return 0;
+}
+
+START_TEST(handler_that_ignores_the_refusal_is_not_paused)
+{
+    work = ignore_refusal;
+    start(workers[_i], open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    send_inputs(0, INPUTS);
+    expect_each_done_once(INPUTS);
+    stop();
+    ck_assert_int_eq(calls, INPUTS);
+}
+END_TEST
+
+static int ignore_refusal_and_fail(evbus_event *input)
+{
+    publish_some(input, 1);
+    return -1;
+}
+
+START_TEST(job_that_fails_for_its_own_reason_is_still_buried)
+{
+    work = ignore_refusal_and_fail;
+    start(workers[0], open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    send_inputs(0, 1);
+    expect_count(&calls, 1, SOON);
+    start_draining();
+    expect_stat(bus, "group_dead", 1, SOON);
+    stop();
+    ck_assert_int_ge(calls, 2);
+}
+END_TEST
+
+static int fail_the_first_input(evbus_event *input)
+{
+    ck_assert_int_eq(publish_some(input, 1), EVBUS_EFULL);
+    return number_of(input) == 0 ? -1 : 0;
+}
+
+static bool is_first_input_over(void *unused)
+{
+    (void)unused;
+    return evbus_stat(bus, "group_dead") == 1;
+}
+
+/* The receiver stays full. The other inputs show that the handler does not depend on it. */
+START_TEST(optional_receiver_does_not_stop_the_subscription)
+{
+    work = fail_the_first_input;
+    start(workers[_i], open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    send_inputs(0, INPUTS);
+    expect_count(&done, INPUTS - 1, SOON);
+    if (strstr(workers[_i], "group="))
+        ck_assert(until(is_first_input_over, NULL, SOON));
+    stop();
+}
+END_TEST
+
+static void *flood(void *unused)
+{
+    while (!is_fed)
+        publish_some(NULL, 1);
+    return unused;
+}
+
+static int consume_slowly(evbus_sub *of, evbus_event *event, void *user)
+{
+    (void)of, (void)event, (void)user;
+    nap_us(3000);
+    return 0;
+}
+
+/* The backlog never gets half empty. */
+START_TEST(inputs_get_their_share_beside_a_bulk_publisher)
+{
+    target = server_bus(server, "bus.mode", "hybrid", "workers", "4", "lease.ttl", "1m",
+                        "publish.wait", "10ms", NULL);
+    audit = evbus_subscribe(target, "next", "size=100 deliver=workers", consume_slowly, NULL);
+    flags = EVBUS_LOCAL_ONLY;
+    start(workers[_i], target);
+    ck_assert_int_eq(pthread_create(&feeder, NULL, flood, NULL), 0);
+    expect_stat(bus, "published_local", 110, SOON);
+    send_inputs(0, INPUTS);
+    expect_each_done_once(INPUTS);
+    is_fed = true;
+    pthread_join(feeder, NULL);
+    stop();
+}
+END_TEST
+
+/* As the bindings that wait for room by themselves. */
+static int retry_and_fail(evbus_event *input)
+{
+    evbus_event *event;
+    ck_assert_int_eq(publish_some(input, 1), EVBUS_EFULL);
+    ck_assert_int_eq(evbus_queue_next(backlog, 0, &event, NULL), 1);
+    evbus_event_unref(event);
+    ck_assert_int_ge(publish_some(input, 1), 0);
+    return -1;
+}
+
+START_TEST(failure_after_a_successful_retry_uses_an_attempt)
+{
+    work = retry_and_fail;
+    start(workers[0], open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    flags = EVBUS_NO_WAIT;
+    send_inputs(0, 1);
+    expect_stat(bus, "group_dead", 1, SOON);
+    stop();
+    ck_assert_int_eq(calls, 1);
+}
+END_TEST
+
+START_TEST(call_that_alone_overflows_the_outbox_is_not_repeated)
+{
+    warning = "raise outbox.events or outbox.bytes";
+    flags = _i ? EVBUS_NO_HISTORY : 0;
+    fan_out = 50;
+    start(workers[0], target = open_bus(server, "outbox.full", "reject"));
+    send_inputs(0, 1);
+    expect_stat(bus, "group_dead", 1, SOON);
+    stop();
+    ck_assert_int_eq(calls, 1);
+    ck_assert_int_eq(warnings, 1);
+}
+END_TEST
+
+/* The backlog is not drained during the large call. */
+static int publish_too_much(evbus_event *input)
+{
+    if (number_of(input) == OTHER)
+        return publish_some(input, 1);
+    pthread_mutex_lock(&drain_lock);
+    int rc = publish_some(input, 50);
+    pthread_mutex_unlock(&drain_lock);
+    return rc;
+}
+
+static void *feed(void *unused)
+{
+    evbus *sender = server_bus(server, NULL);
+    while (!is_fed) {
+        for (int i = 0; i < 5; i++)
+            evbus_publish(sender, "job.run", "4");
+        evbus_flush(sender, suite_patience(SOON));
+        nap_us(5000);
+    }
+    evbus_free(sender);
+    return unused;
+}
+
+/* Other inputs keep coming, so the call runs with an empty backlog only if the bus sees to it. */
+START_TEST(call_that_alone_overflows_a_backlog_ends_in_busy_traffic)
+{
+    static const char *const threaded[KINDS] = {
+        "group=g retries=0 deliver=workers key=none", "claim=c deliver=workers key=none",
+        "durable=d deliver=workers key=none", "leader=l ack=explicit concurrency=4 key=none"};
+    warning = "one call published more than a local backlog holds";
+    work = publish_too_much;
+    start(threaded[_i], open_with_backlog());
+    start_draining();
+    ck_assert_int_eq(pthread_create(&feeder, NULL, feed, NULL), 0);
+    expect_count(&calls, 20, SOON);
+    send_inputs(0, 1);
+    expect_count(&warnings, 1, SOON);
+    is_fed = true;
+    pthread_join(feeder, NULL);
+    stop();
+}
+END_TEST
+
+static int feed_itself(evbus_event *input)
+{
+    int rc = 0;
+    for (int i = 0; i < 50 && rc >= 0 && number_of(input) != OTHER; i++)
+        rc = evbus_publish(bus, "job.run", "4");
+    return rc;
+}
+
+START_TEST(subscription_does_not_wait_for_its_own_backlog)
+{
+    work = feed_itself;
+    start("claim=c size=10",
+          server_bus(server, "bus.mode", "hybrid", "lease.ttl", "1m", "publish.wait", "1ms", NULL));
+    send_inputs(0, 1);
+    expect_count(&failures, 1, SOON);
+    expect_count(&calls, 1 + ROOM / 2, SOON);
+    stop();
+}
+END_TEST
+
+static void add(Suite *suite, const char *name, const TTest *test, int count)
+{
+    TCase *one = tcase_create(name);
+    tcase_add_checked_fixture(one, set_up, tear_down);
+    suite_set_timeout(one, 60);
+    tcase_add_loop_test(one, test, 0, count);
+    suite_add_tcase(suite, one);
+}
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("room");
+    add(suite, "backlog", full_backlog_costs_no_input, WORKERS);
+    add(suite, "ordered", ordered_group_keeps_its_order, 1);
+    add(suite, "outbox", full_outbox_costs_no_input, WORKERS);
+    add(suite, "unawaited", output_that_inputs_do_not_wait_for_costs_no_input, WORKERS);
+    add(suite, "file", full_outbox_with_a_file_costs_no_input, KINDS);
+    add(suite, "outage", overflow_in_an_outage_redelivers_the_input, 2 * KINDS);
+    add(suite, "close", closing_leaves_the_inputs_to_the_next_process, KINDS);
+    add(suite, "ignored", handler_that_ignores_the_refusal_is_not_paused, KINDS);
+    add(suite, "poison", job_that_fails_for_its_own_reason_is_still_buried, 1);
+    add(suite, "optional", optional_receiver_does_not_stop_the_subscription, WORKERS);
+    add(suite, "bulk", inputs_get_their_share_beside_a_bulk_publisher, KINDS);
+    add(suite, "retried", failure_after_a_successful_retry_uses_an_attempt, 1);
+    add(suite, "alone", call_that_alone_overflows_the_outbox_is_not_repeated, 2);
+    add(suite, "busy", call_that_alone_overflows_a_backlog_ends_in_busy_traffic, KINDS);
+    add(suite, "own", subscription_does_not_wait_for_its_own_backlog, 1);
+    return suite_run(suite, argc, argv);
+}
