@@ -156,6 +156,15 @@ const char *evbus_last_error(void);    /* message of this thread's last failure,
 int evbus_last_code(void);             /* its code, or 0 */
 void evbus_string_free(char *text);    /* accepts NULL */
 char *evbus_quote(const char *text);   /* text as the value of an option: 'it''s' */
+/* For callers of EVBUS_NO_WAIT: what had no room, if publish.wait made this thread's last failure.
+ * Sets *id, unless it is NULL, to a number for that outbox or backlog, or to 0. */
+enum {
+    EVBUS_OBSTACLE_NONE = 0,     /* the failure has another cause */
+    EVBUS_OBSTACLE_PASSING = 1,  /* waiting can help */
+    EVBUS_OBSTACLE_OWN = 2,      /* a backlog whose consumer is this thread */
+    EVBUS_OBSTACLE_TOO_SMALL = 3 /* the event is larger than the outbox */
+};
+int evbus_last_obstacle(uint64_t *id);
 /* For wrappers such as evbus_jansson.h: stores a negative code and a message as this thread's last
  * failure. Returns the code. */
 int evbus_set_error(int code, const char *message);

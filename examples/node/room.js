@@ -6,7 +6,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { C, EvbusError } = require('./native.js');
 
 const LONGEST_PAUSE_MS = 5;
-const TOO_LARGE = '; the event is larger than that'; // waiting cannot help
+const OBSTACLE_TOO_SMALL = 3; // waiting cannot help
 
 /**
  * Waits for `turn`, but no longer than `ms`.
@@ -57,8 +57,9 @@ class Waiters {
         return undefined;
       } catch (error) {
         if (!(error instanceof EvbusError) || error.code !== 'EVBUS_EFULL') throw error;
-        if (error.message.endsWith(TOO_LARGE) || performance.now() >= deadline) throw error;
-        return error.message.split('; ')[0];
+        const id = new BigUint64Array(1);
+        if (C.evbus_last_obstacle(id) === OBSTACLE_TOO_SMALL || performance.now() >= deadline) throw error;
+        return `obstacle ${id[0]}`;
       }
     };
     const retry = () => (signal?.throwIfAborted(), attempt());

@@ -40,6 +40,7 @@ __attribute__((format(printf, 2, 0))) static void set_last(int code, const char 
     vsnprintf(last.text, sizeof last.text, format, args);
     last.code = code;
     last.missing = 0;
+    evb_fail_by_obstacle(EVBUS_OBSTACLE_NONE, 0);
 }
 
 int evb_fail(int code, const char *format, ...)
@@ -59,6 +60,19 @@ int evb_fail_memory(void)
 int evb_fail_errno(const char *what)
 {
     return evb_fail(EVBUS_ESYS, "%s: %s", what, evb_errno_text(errno));
+}
+
+void evb_fail_by_obstacle(int kind, uint64_t id)
+{
+    last.obstacle = kind;
+    last.obstacle_id = id;
+}
+
+int evbus_last_obstacle(uint64_t *id)
+{
+    if (id)
+        *id = last.obstacle_id;
+    return last.obstacle;
 }
 
 const char *evb_errno_text(int number)

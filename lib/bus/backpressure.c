@@ -9,7 +9,7 @@
 enum { LOOK_MS = 20 };
 
 struct obstacle {
-    bool found;
+    int kind;            /* EVBUS_OBSTACLE_* */
     bool needs_worker;   /* only a worker can remove it */
     const char *endless; /* why waiting cannot remove it; NULL: it can */
     evbus_sub **backlog; /* holds a reference, or NULL if it is the outbox */
@@ -69,10 +69,10 @@ static void find_backlog(struct evbus *bus, struct evb_thread *thread,
         evbus_sub *sub = snapshot->subs[i];
         if (!holds_up(sub, demand->how))
             continue;
-        obstacle->found = true;
+        obstacle->kind = is_consumer(thread, sub) ? EVBUS_OBSTACLE_OWN : EVBUS_OBSTACLE_PASSING;
         set_backlog(obstacle, sub);
         obstacle->needs_worker = obstacle->needs_worker || (sub->lanes && sub->lanes->workers);
-        if (is_consumer(thread, sub))
+        if (obstacle->kind == EVBUS_OBSTACLE_OWN)
             obstacle->endless = "this thread is its consumer";
         snprintf(obstacle->name, sizeof obstacle->name,
                  "the backlog of the subscription to %.200s (size=, bytes=)", sub->entry->pattern);
@@ -84,7 +84,8 @@ static void find_backlog(struct evbus *bus, struct evb_thread *thread,
 static int find_obstacle(struct evbus *bus, struct evb_thread *thread,
                          const struct evb_demand *demand, struct obstacle *obstacle)
 {
-    obstacle->found = obstacle->needs_worker = false;
+    obstacle->kind = EVBUS_OBSTACLE_NONE;
+    obstacle->needs_worker = false;
     obstacle->endless = NULL;
     evb_hazard_hold(thread, &bus->state); /* the registry outlives it */
     int rc = evb_bus_check(bus, false);
@@ -93,9 +94,10 @@ static int find_obstacle(struct evbus *bus, struct evb_thread *thread,
     evb_hazard_release(thread);
     if (rc != 0 || obstacle->endless || fits_account(&bus->account, demand))
         return rc;
-    obstacle->found = true;
+    bool too_large = demand->outbox_size > (uint64_t)bus->account.max_bytes;
+    obstacle->kind = too_large ? EVBUS_OBSTACLE_TOO_SMALL : EVBUS_OBSTACLE_PASSING;
     set_backlog(obstacle, NULL);
-    if (demand->outbox_size > (uint64_t)bus->account.max_bytes)
+    if (too_large)
         obstacle->endless = "the event is larger than that";
     snprintf(obstacle->name, sizeof obstacle->name,
              "the outbox (outbox.events=%lld, outbox.bytes=%lld)",
@@ -129,7 +131,7 @@ static bool pause_for(struct evbus *bus, const struct obstacle *obstacle, unsign
     return may;
 }
 
-/* The bindings for Python and Node.js, which wait by themselves, read the reason after "; ". */
+/* The bindings for Python and Node.js of 0.4.0 and earlier read the reason after "; ". */
 static int fail_at_once(const struct evbus *bus, const struct obstacle *obstacle)
 {
     char why[EVB_FAULT_TEXT];
@@ -156,29 +158,38 @@ bool evb_backpressure_is_clear(const struct evbus *bus, const struct evb_demand 
            fits_account(&bus->account, demand);
 }
 
+static int wait_for_room(struct evbus *bus, struct evb_thread *thread,
+                         const struct evb_demand *demand, bool may_wait, struct obstacle *obstacle)
+{
+    for (int64_t deadline_ms = 0;;) {
+        unsigned wakes = atomic_load(&bus->backpressure.wakes);
+        int rc = find_obstacle(bus, thread, demand, obstacle);
+        if (rc == 0 && deadline_ms && atomic_load(&bus->backpressure.ended))
+            return evb_fail(EVBUS_ECLOSED, "the bus was closed while publishing waited for room");
+        if (rc != 0 || obstacle->kind == EVBUS_OBSTACLE_NONE)
+            return rc;
+        if (!may_wait)
+            return fail_at_once(bus, obstacle);
+        if (!obstacle->endless && evb_loop_is_here(&bus->loop))
+            obstacle->endless = "this thread is the bus's loop";
+        if (deadline_ms && evb_time_left_ms(deadline_ms) == 0)
+            return fail_late(bus, obstacle);
+        deadline_ms = deadline_ms ? deadline_ms : evb_deadline_ms(bus->backpressure.wait_ms);
+        if (obstacle->endless || !pause_for(bus, obstacle, wakes, deadline_ms))
+            return evb_fail(EVBUS_EFULL, "no room in %s, and waiting cannot help: %s",
+                            obstacle->name,
+                            obstacle->endless ? obstacle->endless : "no other worker is free");
+    }
+}
+
 int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
                           const struct evb_demand *demand, bool may_wait, evbus_sub **backlog)
 {
     struct obstacle obstacle = {.backlog = backlog};
-    for (int64_t deadline_ms = 0;;) {
-        unsigned wakes = atomic_load(&bus->backpressure.wakes);
-        int rc = find_obstacle(bus, thread, demand, &obstacle);
-        if (rc == 0 && deadline_ms && atomic_load(&bus->backpressure.ended))
-            return evb_fail(EVBUS_ECLOSED, "the bus was closed while publishing waited for room");
-        if (rc != 0 || !obstacle.found)
-            return rc;
-        if (!may_wait)
-            return fail_at_once(bus, &obstacle);
-        if (!obstacle.endless && evb_loop_is_here(&bus->loop))
-            obstacle.endless = "this thread is the bus's loop";
-        if (deadline_ms && evb_time_left_ms(deadline_ms) == 0)
-            return fail_late(bus, &obstacle);
-        deadline_ms = deadline_ms ? deadline_ms : evb_deadline_ms(bus->backpressure.wait_ms);
-        if (obstacle.endless || !pause_for(bus, &obstacle, wakes, deadline_ms))
-            return evb_fail(EVBUS_EFULL, "no room in %s, and waiting cannot help: %s",
-                            obstacle.name,
-                            obstacle.endless ? obstacle.endless : "no other worker is free");
-    }
+    int rc = wait_for_room(bus, thread, demand, may_wait, &obstacle);
+    if (rc == EVBUS_EFULL)
+        evb_fail_by_obstacle(obstacle.kind, *backlog ? (uintptr_t)*backlog : (uintptr_t)bus);
+    return rc;
 }
 
 static struct evb_fill fill_of(evbus_sub *sub)

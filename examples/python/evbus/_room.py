@@ -6,16 +6,15 @@ import asyncio
 import contextlib
 import time
 from collections import OrderedDict
+from ctypes import byref, c_uint64
 from typing import Callable, Dict, Hashable, Iterator, Optional, TypeVar
 
-from ._lib import Code, Error
+from ._lib import Code, Error, lib
 
 T = TypeVar("T")
 
 SHORTEST_PAUSE, LONGEST_PAUSE = 0.0001, 0.005  # seconds between two attempts
-# How the library's refusal ends if waiting cannot help. An event loop runs its consumers during the wait.
-TOO_LARGE = "; the event is larger than that"
-OWN_BACKLOG = "; this thread is its consumer"
+OWN_BACKLOG, TOO_SMALL = 2, 3  # EVBUS_OBSTACLE_*
 
 
 class Wait:
@@ -33,23 +32,23 @@ class Wait:
         pause, self._pause = self._pause, min(2 * self._pause, LONGEST_PAUSE)
         return pause
 
-    def obstacle(self, refusal: Error) -> str:
-        """What the call must wait for. Raises if it cannot wait."""
-        if refusal.code != Code.EFULL or refusal.message.endswith(TOO_LARGE):
+    def obstacle(self, refusal: Error, *, blocks_thread: bool) -> int:
+        """What the call that has just failed must wait for. Raises if it cannot wait."""
+        obstacle = c_uint64()
+        kind = lib.evbus_last_obstacle(byref(obstacle))
+        if refusal.code != Code.EFULL or kind == TOO_SMALL or (kind == OWN_BACKLOG and blocks_thread):
             raise refusal
-        obstacle, separator, cause = refusal.message.partition("; ")
         if self.left() > 0:
-            return obstacle
-        waited = f"after publish.wait={round(self._seconds * 1000)}ms"
-        raise Error(refusal.code, f"{obstacle} {waited}{separator}{cause}") from None
+            return obstacle.value
+        raise Error(refusal.code, f"{refusal.message} (after publish.wait={round(self._seconds * 1000)}ms)") from None
 
-    def attempt(self, publish: Callable[[], object]) -> Optional[str]:
-        """None if the event was published, or else the obstacle."""
+    def attempt(self, publish: Callable[[], object]) -> Optional[int]:
+        """None if the event was published, or else the obstacle. An event loop runs its consumers during the wait."""
         try:
             publish()
             return None
         except Error as refusal:
-            return self.obstacle(refusal)
+            return self.obstacle(refusal, blocks_thread=False)
 
 
 def when_room(seconds: float, publish: Callable[[], T]) -> T:
@@ -59,9 +58,7 @@ def when_room(seconds: float, publish: Callable[[], T]) -> T:
         try:
             return publish()
         except Error as refusal:
-            if refusal.message.endswith(OWN_BACKLOG):
-                raise
-            wait.obstacle(refusal)
+            wait.obstacle(refusal, blocks_thread=True)
         time.sleep(wait.next_pause())
 
 
@@ -78,15 +75,15 @@ class Waiters:
     async def when_room(self, seconds: float, type: bytes, flags: int, publish: Callable[[], object]) -> None:
         wait, loop = Wait(seconds), asyncio.get_running_loop()
         key = (loop, flags, type)  # the flags decide which limits apply
-        if key not in self._lines and not wait.attempt(publish):
+        if key not in self._lines and wait.attempt(publish) is None:
             return
         with self._join(key) as turn:
             await turn  # needs no timer, because the calls ahead have earlier deadlines
             obstacle = wait.attempt(publish)
-            while obstacle:
+            while obstacle is not None:
                 obstacle = await self._pass(obstacle, flags, wait, publish)
 
-    async def _pass(self, obstacle: str, flags: int, wait: Wait, publish: Callable[[], object]) -> Optional[str]:
+    async def _pass(self, obstacle: int, flags: int, wait: Wait, publish: Callable[[], object]) -> Optional[int]:
         """Wait until this obstacle is gone, and return the next one."""
         with self._join((asyncio.get_running_loop(), flags, obstacle)) as turn:
             if not turn.done():

@@ -58,6 +58,11 @@ pub const EVBUS_BATCH: c_int = 8;
 pub const EVBUS_FOLLOW_UP: c_int = 16;
 pub const EVBUS_NO_WAIT: c_int = 32;
 
+pub const EVBUS_OBSTACLE_NONE: c_int = 0;
+pub const EVBUS_OBSTACLE_PASSING: c_int = 1;
+pub const EVBUS_OBSTACLE_OWN: c_int = 2;
+pub const EVBUS_OBSTACLE_TOO_SMALL: c_int = 3;
+
 pub const EVBUS_MODE_CLOSED: c_int = 0;
 pub const EVBUS_MODE_LOCAL_ONLY: c_int = 1;
 pub const EVBUS_MODE_HYBRID: c_int = 2;
@@ -129,6 +134,7 @@ extern "C" {
     pub fn evbus_strerror(error: c_int) -> *const c_char;
     pub fn evbus_last_error() -> *const c_char;
     pub fn evbus_last_code() -> c_int;
+    pub fn evbus_last_obstacle(id: *mut u64) -> c_int;
     pub fn evbus_set_error(code: c_int, message: *const c_char) -> c_int;
     pub fn evbus_string_free(text: *mut c_char);
     pub fn evbus_pattern_matches(pattern: *const c_char, type_: *const c_char) -> c_int;
