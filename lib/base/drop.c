@@ -1,13 +1,14 @@
 /* drop.c - counts dropped events, and passes them on for reporting. Any thread. */
 #include "base/drop.h"
 #include "base/way.h"
+#include <evbus.h>
 #include <string.h>
 
-static const enum evb_counter counters[] = {
-#define X(cause, counter) EVB_COUNT_##counter,
-    EVB_DROP_CAUSES(X)
-#undef X
-};
+#define OUTGOING(cause, counter, outcome, flush, fate)                                             \
+    {EVB_COUNT_##counter, EVBUS_##outcome, EVB_FLUSH_##flush, EVB_FATE_##fate},
+#define INCOMING(cause, name) {.counter = EVB_COUNT_##name},
+const struct evb_drop_rule evb_drop_rules[] = {EVB_OUTGOING_DROPS(OUTGOING)
+                                                   EVB_INCOMING_DROPS(INCOMING)};
 
 /* The length of the words, with their dots, with which both begin. */
 static size_t common_head(const struct evb_lost_type *type, const char *pattern, size_t length)
@@ -70,7 +71,7 @@ EVB_NOINLINE void evb_drop(struct evb_metrics *metrics, const struct evb_drop *d
     if (drop->events <= 0)
         return;
     if (!drop->counted)
-        evb_count(metrics, counters[drop->cause], drop->events);
+        evb_count(metrics, evb_drop_rules[drop->cause].counter, drop->events);
     if (metrics->report_drop)
         metrics->report_drop(metrics, drop);
 }

@@ -7,20 +7,46 @@
 #include "base/metrics.h"
 #include <stdbool.h>
 
-/* cause, and the statistic that counts it */
-#define EVB_DROP_CAUSES(X)                                                                         \
-    /* on the way to Redis */                                                                      \
-    X(OUTBOX_FULL, evicted)                                                                        \
-    X(OUTBOX_AGE, expired)                                                                         \
-    X(OWN_TTL, expired)                                                                            \
-    X(OUTBOX_OFF, dropped_away)                                                                    \
-    X(REFUSED, failed_redis)                                                                       \
-    X(IN_DOUBT, unknown)                                                                           \
-    X(DEMOTED, unknown)                                                                            \
-    X(UNSENT, failed_redis)                                                                        \
-    X(UNCONFIRMED, unknown)                                                                        \
-    X(BATCH, batched_dropped)                                                                      \
-    /* on the way to a handler */                                                                  \
+enum evb_fate {                      /* what the end of a follow-up means for its input */
+                EVB_FATE_SETTLED,    /* Redis has it, or has refused it for good: acknowledged */
+                EVB_FATE_EVICTED,    /* redelivered, unless its run alone overflows the outbox */
+                EVB_FATE_UNCONFIRMED /* redelivered, unless the follow-up is in the outbox file */
+};
+
+/* Whether the input may be redelivered. `awaited`: it waits for the follow-up. */
+static inline bool evb_fate_repeats(enum evb_fate fate, bool awaited)
+{
+    return fate == EVB_FATE_EVICTED || (fate == EVB_FATE_UNCONFIRMED && awaited);
+}
+
+enum evb_flush_loss { /* how evbus_flush() and evbus_close() report it */
+                      EVB_FLUSH_SILENT,
+                      EVB_FLUSH_NO_ROOM,
+                      EVB_FLUSH_TOO_OLD,
+                      EVB_FLUSH_ERROR,
+                      EVB_FLUSH_REFUSED,
+                      EVB_FLUSH_UNSENT,
+                      EVB_FLUSH_UNANSWERED
+};
+
+/* How an outgoing event can be lost (lib/DESIGN.md): the cause, its statistic, the outcome in its
+ * report, what a flush reports, and the fate of its input. Subscribers are told of a gap, unless the
+ * input is redelivered. */
+#define EVB_OUTGOING_DROPS(X)                                                                      \
+    X(OUTBOX_FULL, evicted, EVICTED, NO_ROOM, EVICTED)                                             \
+    X(OUTBOX_AGE, expired, EXPIRED, TOO_OLD, UNCONFIRMED)                                          \
+    X(OWN_TTL, expired, EXPIRED, SILENT, UNCONFIRMED)                                              \
+    X(OUTBOX_OFF, dropped_away, EVICTED, SILENT, SETTLED)                                          \
+    X(REFUSED, failed_redis, FAILED, REFUSED, SETTLED)                                             \
+    X(UNENCODED, failed_redis, FAILED, ERROR, UNCONFIRMED)                                         \
+    X(IN_DOUBT, unknown, UNKNOWN, SILENT, UNCONFIRMED)                                             \
+    X(DEMOTED, unknown, UNKNOWN, SILENT, SETTLED)                                                  \
+    X(UNSENT, failed_redis, FAILED, UNSENT, UNCONFIRMED)                                           \
+    X(UNCONFIRMED, unknown, UNKNOWN, UNANSWERED, UNCONFIRMED)                                      \
+    X(BATCH, batched_dropped, FAILED, ERROR, SETTLED)
+
+/* On the way to a handler: the cause and its statistic. */
+#define EVB_INCOMING_DROPS(X)                                                                      \
     X(BACKLOG_FULL, dropped)                                                                       \
     X(TOO_LARGE, dropped)                                                                          \
     X(UNCLAIMED, dropped)                                                                          \
@@ -29,11 +55,21 @@
     X(UNHANDLED, dropped)                                                                          \
     X(UNREAD, dropped)                                                                             \
     X(JOB_RETRIED, failed)                                                                         \
-    X(HANDLER_FAILED, failed)
+    X(HANDLER_FAILED, failed)                                                                      \
+    X(DEAD_LETTER, failed)
 
-#define X(cause, counter) EVB_DROP_##cause,
-enum evb_drop_cause { EVB_DROP_CAUSES(X) EVB_DROP_CAUSE_COUNT };
+#define X(cause, ...) EVB_DROP_##cause,
+enum evb_drop_cause { EVB_OUTGOING_DROPS(X) EVB_INCOMING_DROPS(X) EVB_DROP_CAUSE_COUNT };
 #undef X
+
+struct evb_drop_rule {
+    enum evb_counter counter;
+    int outcome; /* EVBUS_* */
+    enum evb_flush_loss flush;
+    enum evb_fate fate;
+};
+
+extern const struct evb_drop_rule evb_drop_rules[EVB_DROP_CAUSE_COUNT];
 
 enum { EVB_LOST_TYPES_MOST = 16, EVB_LOST_TYPE_TEXT = 256 };
 

@@ -16,10 +16,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { LOG_EVERY_MS = 1000, DETAIL_TEXT = 640 };
-
-/* Each cause has a line. So has the last failure of a job, whose `detail` names the job. */
-enum { DEAD_LETTER = EVB_DROP_CAUSE_COUNT, LINES };
+enum { LOG_EVERY_MS = 1000, DETAIL_TEXT = 640, LINES = EVB_DROP_CAUSE_COUNT };
 
 /* The thread that moves `detail_state` to BUSY owns `detail`. */
 enum { DETAIL_EMPTY, DETAIL_BUSY, DETAIL_READY };
@@ -56,6 +53,7 @@ static const struct {
     [EVB_DROP_OUTBOX_OFF] = {"dropped because Redis was unreachable",
                              "outbox.full=off disables buffering"},
     [EVB_DROP_REFUSED] = {"dropped on the way to Redis", NULL},
+    [EVB_DROP_UNENCODED] = {"dropped on the way to Redis", "out of memory"},
     [EVB_DROP_IN_DOUBT] = {"in flight when the connection broke, and may not have arrived", NULL},
     [EVB_DROP_DEMOTED] = {"published without history as the server became a replica, and may not "
                           "have reached the new master's subscribers",
@@ -89,7 +87,7 @@ static const struct {
         {"not handled because of a failure in the handler",
          "group= and claim= retry such an event, and other subscriptions "
          "skip it unless it is logged as redelivered. A handler returns 0 for success"},
-    [DEAD_LETTER] =
+    [EVB_DROP_DEAD_LETTER] =
         {"not handled because of a failure in the handler",
          "no retry follows, and such a job becomes a dead letter; see `evbus dead list`"},
 };
@@ -169,6 +167,7 @@ static bool is_unexpected(const struct evbus *bus, const struct evb_drop *drop)
         return atomic_load(&bus->state) == EVB_BUS_SEALED || atomic_load(&bus->exiting);
     case EVB_DROP_OUTBOX_AGE:
     case EVB_DROP_REFUSED:
+    case EVB_DROP_UNENCODED:
     case EVB_DROP_DEMOTED:
     case EVB_DROP_NO_MEMORY:
         return true;
@@ -189,11 +188,6 @@ static void describe_connection(const struct evbus *bus, char detail[DETAIL_TEXT
         }
 }
 
-static int line_of(const struct evb_drop *drop)
-{
-    return drop->cause == EVB_DROP_HANDLER_FAILED && drop->detail ? DEAD_LETTER : (int)drop->cause;
-}
-
 static void describe(const struct evbus *bus, const struct evb_drop *drop, char detail[DETAIL_TEXT])
 {
     const evbus_sub *sub = drop->sub;
@@ -205,7 +199,7 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
         snprintf(detail, DETAIL_TEXT,
                  " of %s %.300s; one takes %lld bytes of memory, which exceeds bytes=%lld", of,
                  pattern, (long long)drop->size, (long long)drop->max_bytes);
-    else if (line_of(drop) == DEAD_LETTER)
+    else if (drop->cause == EVB_DROP_DEAD_LETTER)
         snprintf(detail, DETAIL_TEXT, " of %s %.300s (%.240s)", of, pattern, drop->detail);
     else if (sub)
         snprintf(detail, DETAIL_TEXT, " of %s %.300s", of, pattern);
@@ -219,7 +213,7 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
 static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected, int64_t events)
 {
     struct evb_drops *drops = bus->drops;
-    struct tally *tally = &drops->tallies[line_of(drop)][unexpected];
+    struct tally *tally = &drops->tallies[drop->cause][unexpected];
     int empty = DETAIL_EMPTY;
     if (events == 0)
         return;
@@ -233,7 +227,7 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
     bool is_first = atomic_fetch_add(&tally->events, events) == 0;
     if (is_first && unexpected && evb_bus_is_open(bus) && evb_log_is_unchosen(&bus->log) &&
         !atomic_exchange(&drops->has_written, true))
-        log_tally(drops, line_of(drop), true); /* a short program may exit before the loop runs */
+        log_tally(drops, drop->cause, true); /* a short program may exit before the loop runs */
     if (is_first && !atomic_exchange(&drops->posted, true))
         evb_bus_post(bus, &drops->job); /* a closed bus logs the rest when it is freed */
 }
@@ -281,21 +275,15 @@ static void lose(struct evbus *bus, struct evb_text name, int64_t accepted_ms, b
         announce(bus, &type);
 }
 
-/* False: a redelivery of its input may publish it again. */
-static bool is_final(const struct evb_item *item, enum evb_drop_cause cause)
-{
-    return !item->input || cause == EVB_DROP_REFUSED ||
-           (cause != EVB_DROP_OUTBOX_FULL && !item->awaited);
-}
-
 static void lose_item(struct evbus *bus, const struct evb_item *item, enum evb_drop_cause cause)
 {
     const struct evb_partition *part =
         evb_container(item->outbox, struct evb_partition, redis.outbox);
     struct evb_text type = {item->channel.ptr + part->prefix_length,
                             item->channel.length - (uint32_t)part->prefix_length};
+    bool repeats = evb_fate_repeats(evb_drop_rules[cause].fate, item->awaited);
     if (!item->has_ttl && !item->direct)
-        lose(bus, type, item->accepted_ms, item->local, is_final(item, cause) ? NULL : item->input);
+        lose(bus, type, item->accepted_ms, item->local, repeats ? item->input : NULL);
 }
 
 /* Leaves out events whose publisher has allowed for the loss, or is notified of it. */

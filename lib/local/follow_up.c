@@ -280,7 +280,7 @@ void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum
 {
     if (fate == EVB_FATE_EVICTED)
         note_overflow(input);
-    else if (fate == EVB_FATE_UNCONFIRMED && awaited)
+    else if (evb_fate_repeats(fate, awaited))
         atomic_store(&input->lost, true);
     if (awaited && atomic_fetch_sub(&input->unsafe, 1) == 1)
         post_waiters(input);

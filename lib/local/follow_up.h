@@ -5,14 +5,9 @@
  */
 #ifndef EVB_FOLLOW_UP_H
 #define EVB_FOLLOW_UP_H
+#include "base/drop.h"
 #include "event/event_input.h"
 #include "local/sub.h"
-
-enum evb_fate {                   /* of a follow-up that has left the outbox */
-                EVB_FATE_SETTLED, /* Redis has it, or has refused it for good */
-                EVB_FATE_EVICTED,
-                EVB_FATE_UNCONFIRMED /* repeating the input could still get it to Redis */
-};
 
 /* Makes an event that no other subscription has an input of `sub`. False: no memory. */
 bool evb_input_attach(evbus_event *event, evbus_sub *sub);

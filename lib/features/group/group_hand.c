@@ -56,9 +56,9 @@ static void count_end(const struct evb_hold *hold, int state, const evbus_event 
     snprintf(job, sizeof job, "group %.64s%s%.128s", hold->group_name, id ? ", job " : "",
              id ? id : "");
     atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
-    evb_drop(sub->metrics,
-             &(struct evb_drop){
-                 .cause = EVB_DROP_HANDLER_FAILED, .events = 1, .detail = job, .sub = sub});
+    evb_drop(
+        sub->metrics,
+        &(struct evb_drop){.cause = EVB_DROP_DEAD_LETTER, .events = 1, .detail = job, .sub = sub});
 }
 
 /* Every delivery ends here, once. `event` may be NULL. False: it is not in the state `from`. */

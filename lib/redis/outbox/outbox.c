@@ -103,37 +103,29 @@ void evb_outbox_save_window(struct evb_outbox *outbox)
 
 /* ---- outcomes ---- */
 
-/* The message for a report's error. NULL: the thread's last error already has it. */
-static const char *explain(const struct evb_outbox *outbox, const struct evb_item *item,
-                           int outcome, int error)
+/* Sets the thread's last error for a report. For other causes, the caller has set it. */
+static void explain(const struct evb_outbox *outbox, const struct evb_item *item,
+                    enum evb_drop_cause cause, int error)
 {
+    static const char *const texts[EVB_DROP_CAUSE_COUNT] = {
+        [EVB_DROP_OUTBOX_AGE] = "it waited for Redis longer than outbox.age",
+        [EVB_DROP_OWN_TTL] = "it waited for Redis longer than its own time to live",
+        [EVB_DROP_OUTBOX_OFF] = "Redis is unreachable, and outbox.full=off disables buffering",
+        [EVB_DROP_IN_DOUBT] = "the connection broke before Redis had answered: it may have arrived",
+        [EVB_DROP_UNSENT] = "the bus was closed before it was sent",
+        [EVB_DROP_UNCONFIRMED] =
+            "the bus was closed before Redis had answered: it may have arrived"};
     if (item->slot && error == EVBUS_ECLOSED)
-        return "the bus was closed: the next one sends it from outbox.file";
-    switch (outcome) {
-    case EVBUS_EXPIRED:
-        return "it waited for Redis longer than outbox.age or its own time to live";
-    case EVBUS_EVICTED:
-        if (outbox->account->full == EVB_FULL_OFF)
-            return "Redis is unreachable, and outbox.full=off disables buffering";
+        evb_fail(error, "the bus was closed: the next one sends it from outbox.file");
+    else if (cause == EVB_DROP_OUTBOX_FULL)
         evb_account_fail_full(outbox->account, item->size);
-        return NULL;
-    case EVBUS_UNKNOWN:
-        return error == EVBUS_ECLOSED
-                   ? "the bus was closed before Redis had answered: it may have arrived"
-                   : "the connection broke before Redis had answered: it may have arrived";
-    default:
-        return error == EVBUS_ECLOSED ? "the bus was closed before it was sent" : NULL;
-    }
+    else if (texts[cause])
+        evb_fail(error, "%s", texts[cause]);
 }
 
-static void report(struct evb_outbox *outbox, struct evb_item *item, int outcome, int error,
-                   int64_t receivers)
+static void report(struct evb_item *item, int outcome, int error, int64_t receivers)
 {
-    bool asked = item->mark || item->report;
-    const char *why = error && asked ? explain(outbox, item, outcome, error) : NULL;
     struct evb_thread *thread = evb_callback_enter();
-    if (why)
-        evb_fail(error, "%s", why);
     if (item->mark)
         item->mark(error, item->user);
     else if (item->report)
@@ -141,45 +133,28 @@ static void report(struct evb_outbox *outbox, struct evb_item *item, int outcome
     evb_callback_leave(thread);
 }
 
-static enum evb_drop_cause cause_of(const struct evb_outbox *outbox, const struct evb_item *item,
-                                    int outcome, int error)
-{
-    bool ages = outbox->max_age_ms > 0 && !item->slot &&
-                item->expires_ms >= item->accepted_ms + outbox->max_age_ms;
-    switch (outcome) {
-    case EVBUS_EXPIRED:
-        return ages ? EVB_DROP_OUTBOX_AGE : EVB_DROP_OWN_TTL;
-    case EVBUS_EVICTED:
-        return EVB_DROP_OUTBOX_FULL;
-    case EVBUS_FAILED:
-        return error == EVBUS_ECLOSED ? EVB_DROP_UNSENT : EVB_DROP_REFUSED;
-    default:
-        return error == EVBUS_ECLOSED ? EVB_DROP_UNCONFIRMED : EVB_DROP_IN_DOUBT;
-    }
-}
-
-/* Records the loss for evbus_flush(). An event whose own time to live has expired does not count:
- * its publisher set that limit. */
+/* Records the loss for evbus_flush(). Closing also counts the events that have a report. */
 static void note_loss(struct evb_outbox *outbox, const struct evb_item *item,
-                      enum evb_drop_cause cause, int error)
+                      enum evb_flush_loss loss, int error)
 {
     struct evb_losses *lost = &outbox->account->lost;
     if (item->again)
         evb_account_lose(outbox->account, evb_item_events(item), error);
-    else if (cause == EVB_DROP_UNSENT)
+    else if (loss == EVB_FLUSH_UNSENT)
         atomic_fetch_add(&lost->unsent, evb_item_events(item));
-    else if (cause == EVB_DROP_UNCONFIRMED)
+    else if (loss == EVB_FLUSH_UNANSWERED)
         atomic_fetch_add(&lost->unanswered, evb_item_events(item));
-    else if (cause == EVB_DROP_OUTBOX_AGE)
+    else if (loss == EVB_FLUSH_TOO_OLD)
         atomic_fetch_add(&lost->too_old, item->silent);
-    else if (cause == EVB_DROP_REFUSED && error != EVBUS_ENOMEM)
+    else if (loss == EVB_FLUSH_REFUSED)
         evb_account_lose_refused(outbox->account, item->silent, error, outbox->refusal);
-    else if (cause == EVB_DROP_REFUSED || cause == EVB_DROP_OUTBOX_FULL)
+    else if (loss != EVB_FLUSH_SILENT)
         evb_account_lose(outbox->account, item->silent, error);
 }
 
 /* An event that is resent after a failover (`again`) was counted and reported as acknowledged. */
-static void lose(struct evb_outbox *outbox, const struct evb_item *item, int outcome, int error)
+static void count_drop(struct evb_outbox *outbox, const struct evb_item *item,
+                       enum evb_drop_cause cause, int error)
 {
     int64_t events = evb_item_events(item);
     if (error == EVBUS_ECLOSED && (item->slot || item->again)) { /* the file or Redis may have it */
@@ -187,17 +162,17 @@ static void lose(struct evb_outbox *outbox, const struct evb_item *item, int out
         return;
     }
     bool silent = item->again || (item->silent > 0 && !item->direct);
-    struct evb_drop drop = {.cause = cause_of(outbox, item, outcome, error),
+    struct evb_drop drop = {.cause = cause,
                             .events = events,
                             .reported = silent ? 0 : events,
                             .counted = item->again,
                             .batched = item->silent > events ? item->silent : 0,
                             .item = item};
-    if (drop.cause == EVB_DROP_REFUSED)
-        drop.detail = error == EVBUS_ENOMEM ? evbus_strerror(error) : outbox->refusal;
-    else if (drop.cause == EVB_DROP_IN_DOUBT && !outbox->may_resend)
+    if (cause == EVB_DROP_REFUSED)
+        drop.detail = outbox->refusal;
+    else if (cause == EVB_DROP_IN_DOUBT && !outbox->may_resend)
         drop.detail = "publish.resend=no disables resending";
-    note_loss(outbox, item, drop.cause, error);
+    note_loss(outbox, item, evb_drop_rules[cause].flush, error);
     evb_drop(outbox->metrics, &drop);
 }
 
@@ -219,23 +194,15 @@ static void release(struct evb_outbox *outbox, const struct evb_item *item)
         settle_account(outbox);
 }
 
-static void count_outcome(struct evb_outbox *outbox, const struct evb_item *item, int outcome)
+static void count_acknowledged(struct evb_outbox *outbox, const struct evb_item *item,
+                               int64_t receivers)
 {
-    if (outcome == EVBUS_ACKED)
-        evb_count(outbox->metrics, EVB_COUNT_acked, evb_item_events(item));
-    if (item->accepted_us && outcome == EVBUS_ACKED)
+    evb_count(outbox->metrics, EVB_COUNT_acked, evb_item_events(item));
+    if (item->accepted_us)
         evb_histogram_add(&outbox->metrics->takes[EVB_TAKES_PUBLISH],
                           evb_clock_mono_us() - item->accepted_us);
-    outbox->with_ttl -= item->expires_ms != INT64_MAX;
-}
-
-/* Repeating the input would not help against a refusal that is final. */
-static enum evb_fate fate_of(int outcome, int error)
-{
-    bool refused = outcome == EVBUS_FAILED && error != EVBUS_ECLOSED && error != EVBUS_ENOMEM;
-    return outcome == EVBUS_ACKED || refused ? EVB_FATE_SETTLED
-           : outcome == EVBUS_EVICTED        ? EVB_FATE_EVICTED
-                                             : EVB_FATE_UNCONFIRMED;
+    if (receivers == EVBUS_DUPLICATE)
+        evb_count(outbox->metrics, EVB_COUNT_deduplicated, 1);
 }
 
 int64_t evb_outbox_interrupted_us(const struct evb_outbox *outbox)
@@ -255,30 +222,32 @@ static void release_input(struct evb_outbox *outbox, struct evb_item *item, enum
     item->input = NULL;
 }
 
-void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int outcome, int error,
-                       int64_t receivers)
+static inline void leave(struct evb_outbox *outbox, struct evb_item *item, enum evb_fate fate)
 {
-    bool stays = outcome == EVBUS_ACKED && outbox->window.length_ms > 0 && !item->mark;
+    if (!item->again)
+        outbox->with_ttl -= item->expires_ms != INT64_MAX;
+    release(outbox, item);
+    if (item->input)
+        release_input(outbox, item, fate);
+}
+
+void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int64_t receivers)
+{
+    bool stays = outbox->window.length_ms > 0 && !item->mark;
     if (!item->mark) {
-        if (outcome != EVBUS_ACKED)
-            lose(outbox, item, outcome, error);
         if (!item->again)
-            count_outcome(outbox, item, outcome);
-        if (receivers == EVBUS_DUPLICATE && !item->again)
-            evb_count(outbox->metrics, EVB_COUNT_deduplicated, 1);
+            count_acknowledged(outbox, item, receivers);
         /* First, so that a publisher who gets room in the account finds it in the file, too.
          * Without a mark, the next process could not tell whether Redis still has the event. */
-        if (outbox->spool && error != EVBUS_ECLOSED)
+        if (outbox->spool)
             evb_spool_finish(outbox->spool, item, stays && item->scripted);
-        if (item->due_ms && outcome == EVBUS_ACKED && outbox->scheduled)
+        if (item->due_ms && outbox->scheduled)
             outbox->scheduled(outbox, item->delay_us ? item->end_boot_us / 1000 : item->due_ms,
                               item->delay_us != 0);
-        release(outbox, item);
-        if (item->input)
-            release_input(outbox, item, fate_of(outcome, error));
+        leave(outbox, item, EVB_FATE_SETTLED);
     }
     outbox->doubtful = item->sent == EVB_ITEM_IN_DOUBT;
-    report(outbox, item, outcome, error, receivers);
+    report(item, EVBUS_ACKED, 0, receivers);
     if (stays) {
         evb_window_add(&outbox->window, item);
         outbox->passed[EVB_FIND_WINDOW] = &outbox->items;
@@ -287,6 +256,32 @@ void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int out
     }
     if (!outbox->answering)
         evb_account_check_water(outbox->account);
+}
+
+void evb_outbox_lose(struct evb_outbox *outbox, struct evb_item *item, enum evb_drop_cause cause,
+                     int error, int64_t receivers)
+{
+    if (!item->mark) {
+        count_drop(outbox, item, cause, error);
+        if (outbox->spool && error != EVBUS_ECLOSED)
+            evb_spool_finish(outbox->spool, item, false);
+        leave(outbox, item, evb_drop_rules[cause].fate);
+    }
+    outbox->doubtful = item->sent == EVB_ITEM_IN_DOUBT;
+    if (item->mark || item->report)
+        explain(outbox, item, cause, error);
+    report(item, evb_drop_rules[cause].outcome, error, receivers);
+    remove_item(outbox, item);
+    if (!outbox->answering)
+        evb_account_check_water(outbox->account);
+}
+
+void evb_outbox_time_out(struct evb_outbox *outbox, struct evb_item *item)
+{
+    bool ages = outbox->max_age_ms > 0 && !item->slot &&
+                item->expires_ms >= item->accepted_ms + outbox->max_age_ms;
+    evb_outbox_lose(outbox, item, ages ? EVB_DROP_OUTBOX_AGE : EVB_DROP_OWN_TTL, EVBUS_ETIMEDOUT,
+                    -1);
 }
 
 void evb_outbox_finish_flushes(struct evb_outbox *outbox)
@@ -298,16 +293,22 @@ void evb_outbox_finish_flushes(struct evb_outbox *outbox)
         evb_account_check_water(outbox->account);
     }
     while ((item = evb_outbox_find(outbox, EVB_FIND_OWED)) && item->mark)
-        evb_outbox_finish(outbox, item, EVBUS_ACKED, 0, -1);
+        evb_outbox_finish(outbox, item, -1);
 }
 
 void evb_outbox_report(struct evb_outbox *outbox, struct evb_item *item)
 {
-    if (item->outcome == EVBUS_EVICTED)
-        evb_account_release_dropped(outbox->account, item->size);
-    else
-        evb_account_release_reports(outbox->account, 1, item->size);
-    report(outbox, item, item->outcome, item->outcome == EVBUS_EVICTED ? EVBUS_EFULL : 0, -1);
+    struct evb_account *account = outbox->account;
+    bool evicted = item->outcome == EVBUS_EVICTED;
+    if (evicted) {
+        evb_account_release_dropped(account, item->size);
+        explain(outbox, item,
+                account->full == EVB_FULL_OFF ? EVB_DROP_OUTBOX_OFF : EVB_DROP_OUTBOX_FULL,
+                EVBUS_EFULL);
+    } else {
+        evb_account_release_reports(account, 1, item->size);
+    }
+    report(item, item->outcome, evicted ? EVBUS_EFULL : 0, -1);
     evb_item_free(item);
 }
 
@@ -320,7 +321,8 @@ void evb_outbox_abandon(struct evb_outbox *outbox, int error)
         if (evb_item_is_in_window(item))
             evb_outbox_drop(outbox, item);
         else
-            evb_outbox_finish(outbox, item, failed ? EVBUS_FAILED : EVBUS_UNKNOWN, error, -1);
+            evb_outbox_lose(outbox, item, failed ? EVB_DROP_UNSENT : EVB_DROP_UNCONFIRMED, error,
+                            -1);
     }
 }
 
@@ -351,7 +353,7 @@ static bool evict(struct evb_account *account)
         return false;
     if (oldest->more)
         evb_item_split(oldest); /* on failure, its coalesced events are dropped too */
-    evb_outbox_finish(from, oldest, EVBUS_EVICTED, EVBUS_EFULL, -1);
+    evb_outbox_lose(from, oldest, EVB_DROP_OUTBOX_FULL, EVBUS_EFULL, -1);
     evb_outbox_finish_flushes(from);
     return true;
 }
@@ -408,7 +410,7 @@ void evb_outbox_expire(struct evb_outbox *outbox)
         int64_t end_ms =
             item->state == EVB_ITEM_QUEUED ? evb_outbox_end_ms(outbox, item) : INT64_MAX;
         if (end_ms <= now_ms) {
-            evb_outbox_finish(outbox, item, EVBUS_EXPIRED, EVBUS_ETIMEDOUT, -1);
+            evb_outbox_time_out(outbox, item);
             continue;
         }
         note_end(outbox, end_ms);

@@ -14,6 +14,7 @@
  */
 #ifndef EVB_REDIS_OUTBOX_H
 #define EVB_REDIS_OUTBOX_H
+#include "base/drop.h"
 #include "base/log.h"
 #include "base/metrics.h"
 #include "redis/outbox/account.h"
@@ -203,9 +204,12 @@ void evb_answer_no_script(struct evb_outbox *outbox);
 
 /* ---- shared by the outbox's files ---- */
 
-/* Gives an item its outcome. An acknowledged one may stay, in the window; any other is freed. */
-void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int outcome, int error,
-                       int64_t receivers);
+/* Redis has the item. It may stay, in the window. */
+void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int64_t receivers);
+/* Ends and frees the item, as the row of its cause in base/drop.h says. */
+void evb_outbox_lose(struct evb_outbox *outbox, struct evb_item *item, enum evb_drop_cause cause,
+                     int error, int64_t receivers);
+void evb_outbox_time_out(struct evb_outbox *outbox, struct evb_item *item); /* it has expired */
 /* After one or more outcomes: ends `answering`, and completes the flushes that are due. */
 void evb_outbox_finish_flushes(struct evb_outbox *outbox);
 void evb_outbox_drop(struct evb_outbox *outbox, struct evb_item *item); /* from the window */

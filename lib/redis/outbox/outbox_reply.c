@@ -10,7 +10,7 @@
 static void acknowledge(struct evb_outbox *outbox, struct evb_item *item, int64_t receivers)
 {
     if (outbox->replicas == 0) {
-        evb_outbox_finish(outbox, item, EVBUS_ACKED, 0, receivers);
+        evb_outbox_finish(outbox, item, receivers);
         return;
     }
     item->receivers = receivers;
@@ -27,7 +27,7 @@ void evb_outbox_secured(struct evb_outbox *outbox)
         if (item->state != EVB_ITEM_STORED)
             continue;
         outbox->stored--;
-        evb_outbox_finish(outbox, item, EVBUS_ACKED, 0, item->receivers);
+        evb_outbox_finish(outbox, item, item->receivers);
     }
     evb_outbox_finish_flushes(outbox);
 }
@@ -63,7 +63,7 @@ bool evb_answer_ok(struct evb_outbox *outbox, int64_t receivers)
         if (outbox->unconfirmed_types)
             evb_outbox_note_type(outbox, item);
         if (item->maybe_old)
-            evb_outbox_finish(outbox, item, EVBUS_UNKNOWN, EVBUS_EAWAY, receivers);
+            evb_outbox_lose(outbox, item, EVB_DROP_IN_DOUBT, EVBUS_EAWAY, receivers);
         else
             acknowledge(outbox, item, receivers);
     }
@@ -96,7 +96,7 @@ static void fail(struct evb_outbox *outbox, struct evb_item *item, const char *r
 {
     int error = evb_error_is(refusal, EVB_ERROR_DENIED) ? EVBUS_EDENIED : EVBUS_EREMOTE;
     evb_fail(error, "%s", outbox->refusal); /* for the report */
-    evb_outbox_finish(outbox, item, EVBUS_FAILED, error, -1);
+    evb_outbox_lose(outbox, item, EVB_DROP_REFUSED, error, -1);
 }
 
 static void put_off(struct evb_outbox *outbox, struct evb_item *item)
@@ -172,7 +172,7 @@ static void take_refusal(struct evb_outbox *outbox, struct evb_item *item, const
     if (strncmp(text, "FULL ", 5) == 0) {
         snprintf(outbox->refusal, sizeof outbox->refusal, "%s", text + 5);
         evb_fail(EVBUS_EFULL, "%s", outbox->refusal); /* for the report */
-        evb_outbox_finish(outbox, item, EVBUS_FAILED, EVBUS_EFULL, -1);
+        evb_outbox_lose(outbox, item, EVB_DROP_REFUSED, EVBUS_EFULL, -1);
         return;
     }
     note_refusal(outbox, item, text);

@@ -39,7 +39,7 @@ static void rewind_item(struct evb_outbox *outbox, struct evb_item *item)
         item->state = EVB_ITEM_QUEUED;
         item->sent = EVB_ITEM_IN_DOUBT;
         if (!outbox->may_resend)
-            evb_outbox_finish(outbox, item, EVBUS_UNKNOWN, EVBUS_EAWAY, -1);
+            evb_outbox_lose(outbox, item, EVB_DROP_IN_DOUBT, EVBUS_EAWAY, -1);
     }
 }
 

@@ -35,7 +35,8 @@ static void split(struct evb_outbox *outbox, struct evb_item *item)
     if (evb_item_split(item))
         return;
     bool unsure = item->sent == EVB_ITEM_IN_DOUBT;
-    evb_outbox_finish(outbox, item, unsure ? EVBUS_UNKNOWN : EVBUS_FAILED, EVBUS_ENOMEM, -1);
+    evb_outbox_lose(outbox, item, unsure ? EVB_DROP_IN_DOUBT : EVB_DROP_UNENCODED, EVBUS_ENOMEM,
+                    -1);
 }
 
 /* Fails the item and returns true if it needs the script, and the script is denied. */
@@ -49,7 +50,7 @@ static bool is_out_of_reach(struct evb_outbox *outbox, struct evb_item *item)
                               : "a type with groups",
              *outbox->script_refusal ? outbox->script_refusal : "see evbus_acl(7)");
     evb_fail(EVBUS_EDENIED, "%s", outbox->refusal);
-    evb_outbox_finish(outbox, item, EVBUS_FAILED, EVBUS_EDENIED, -1);
+    evb_outbox_lose(outbox, item, EVB_DROP_REFUSED, EVBUS_EDENIED, -1);
     return true;
 }
 
@@ -60,7 +61,7 @@ static bool is_over(struct evb_outbox *outbox, struct evb_item *item)
         return false;
     if (evb_outbox_end_ms(outbox, item) > evb_clock_rough_ms())
         return false;
-    evb_outbox_finish(outbox, item, EVBUS_EXPIRED, EVBUS_ETIMEDOUT, -1);
+    evb_outbox_time_out(outbox, item);
     return true;
 }
 
@@ -69,7 +70,7 @@ static bool is_over(struct evb_outbox *outbox, struct evb_item *item)
 static void without_script(struct evb_outbox *outbox, struct evb_item *item)
 {
     if (item->sent == EVB_ITEM_IN_DOUBT)
-        evb_outbox_finish(outbox, item, EVBUS_UNKNOWN, EVBUS_EDENIED, -1);
+        evb_outbox_lose(outbox, item, EVB_DROP_IN_DOUBT, EVBUS_EDENIED, -1);
     else
         item->scripted = false;
 }
