@@ -7,10 +7,11 @@
 #include "base/metrics.h"
 #include <stdbool.h>
 
-enum evb_fate {                      /* what the end of a follow-up means for its input */
-                EVB_FATE_SETTLED,    /* Redis has it, or has refused it for good: acknowledged */
-                EVB_FATE_EVICTED,    /* redelivered, unless its run alone overflows the outbox */
-                EVB_FATE_UNCONFIRMED /* redelivered, unless the follow-up is in the outbox file */
+/* What the end of a follow-up means for its input. */
+enum evb_fate {
+    EVB_FATE_SETTLED,    /* Redis has it, or has refused it for good: acknowledged */
+    EVB_FATE_EVICTED,    /* redelivered, unless its run alone overflows the outbox */
+    EVB_FATE_UNCONFIRMED /* redelivered, unless the follow-up is in the outbox file */
 };
 
 /* Whether the input may be redelivered. `awaited`: it waits for the follow-up. */
@@ -19,14 +20,15 @@ static inline bool evb_fate_repeats(enum evb_fate fate, bool awaited)
     return fate == EVB_FATE_EVICTED || (fate == EVB_FATE_UNCONFIRMED && awaited);
 }
 
-enum evb_flush_loss { /* how evbus_flush() and evbus_close() report it */
-                      EVB_FLUSH_SILENT,
-                      EVB_FLUSH_NO_ROOM,
-                      EVB_FLUSH_TOO_OLD,
-                      EVB_FLUSH_ERROR,
-                      EVB_FLUSH_REFUSED,
-                      EVB_FLUSH_UNSENT,
-                      EVB_FLUSH_UNANSWERED
+/* How evbus_flush() and evbus_close() report a loss. */
+enum evb_flush_loss {
+    EVB_FLUSH_SILENT,
+    EVB_FLUSH_NO_ROOM,
+    EVB_FLUSH_TOO_OLD,
+    EVB_FLUSH_ERROR,
+    EVB_FLUSH_REFUSED,
+    EVB_FLUSH_UNSENT,
+    EVB_FLUSH_UNANSWERED
 };
 
 /* How an outgoing event can be lost (lib/DESIGN.md): the cause, its statistic, the outcome in its
