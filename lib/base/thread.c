@@ -40,7 +40,7 @@ static void thread_gone(void *record)
 static void forked(void)
 {
     for (struct evb_thread *t = atomic_load(&records); t; t = t->next) {
-        pthread_mutex_init(&t->pull.lock, NULL);
+        pthread_mutex_init(&t->pull_lock, NULL);
         if (t == evb_thread_known)
             continue;
         t->deferred = NULL;
@@ -89,7 +89,7 @@ static struct evb_thread *record_take(void)
     if (!t)
         return NULL;
     atomic_init(&t->used, 1);
-    pthread_mutex_init(&t->pull.lock, NULL);
+    pthread_mutex_init(&t->pull_lock, NULL);
     t->deferred_end = &t->deferred;
     t->next = atomic_load(&records);
     while (!atomic_compare_exchange_weak(&records, &t->next, t))

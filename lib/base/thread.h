@@ -15,10 +15,9 @@
 #define EVB_HAZARDS 9
 enum { EVB_PULLED_SLOTS = 8 };
 
-struct evb_cause;
 struct evb_deferred;
 struct evb_handling;
-struct evb_input;
+struct evb_pull;
 
 /* The last event type that came here, if it was short: see evb_type_check_next(). */
 struct evb_last_type {
@@ -39,22 +38,14 @@ struct evb_pulled {
     bool is_job;       /* `event` is a group's */
 };
 
-/* The input a thread last took from a queue (local/follow_up.c), until that queue is freed. */
-struct evb_thread_input {
-    pthread_mutex_t lock;
-    const void *_Atomic queue; /* only compared; NULL: there is no input */
-    struct evb_input *input;   /* ref */
-    unsigned life;             /* of the record when the input was taken */
-    struct evb_cause *causes;  /* owned: one for each queue, newest first (local/cause.c) */
-};
-
 struct evb_thread {
     struct evb_thread *next; /* fixed after init */
     atomic_int used;
     atomic_uint life;                        /* how many threads that had it have ended */
     const void *_Atomic hazard[EVB_HAZARDS]; /* written by its thread, read by all */
     struct evb_pulled pulled[EVB_PULLED_SLOTS];
-    struct evb_thread_input pull;
+    pthread_mutex_t pull_lock;
+    struct evb_pull *_Atomic pulls; /* owned, newest first (local/pull.c); written under the lock */
 
     /* own thread only */
     unsigned hazards;   /* slots in use */

@@ -27,8 +27,8 @@
 #include "bus/feature.h"
 #include "config/config.h"
 #include "local/accumulator.h"
-#include "local/cause.h"
 #include "local/follow_up.h"
+#include "local/pull.h"
 #include "local/shortage.h"
 #include <string.h>
 

@@ -196,56 +196,6 @@ void evb_input_cancel(struct evb_input *input)
 
 /* ---- follow-ups ---- */
 
-static bool is_open(const struct evb_input *input)
-{
-    return input && !atomic_load_explicit(&input->closed, memory_order_relaxed) &&
-           !is_inherited(input);
-}
-
-static struct evb_input *find_pulled(struct evb_thread *thread, const void *bus)
-{
-    struct evb_thread_input *pull = &thread->pull;
-    pthread_mutex_lock(&pull->lock);
-    struct evb_input *input = pull->life == atomic_load(&thread->life) ? pull->input : NULL;
-    input = is_open(input) && input->sub->keeper == bus ? evb_input_ref(input) : NULL;
-    pthread_mutex_unlock(&pull->lock);
-    return input;
-}
-
-struct evb_input *evb_input_find(const void *bus, const evbus_event *event)
-{
-    struct evb_thread *thread = evb_thread_known;
-    if (is_open(event->input))
-        return evb_input_ref(event->input);
-    if (!thread)
-        return NULL;
-    for (const struct evb_handling *call = thread->handling; call; call = call->outer)
-        if (call->bus == bus && is_open(evb_event_input(call->event)))
-            return evb_input_ref(call->event->input);
-    return atomic_load_explicit(&thread->pull.queue, memory_order_relaxed)
-               ? find_pulled(thread, bus)
-               : NULL;
-}
-
-bool evb_input_is_job(const void *bus, const evbus_event *event)
-{
-    const struct evb_thread *thread = evb_thread_known;
-    if (event->input && event->input->is_job)
-        return true;
-    if (!thread)
-        return false;
-    for (const struct evb_handling *call = thread->handling; call; call = call->outer)
-        if (call->bus == bus && evb_event_input(call->event) && call->event->input->is_job)
-            return true;
-    for (int i = 0; i < EVB_PULLED_SLOTS; i++) {
-        const struct evb_pulled *pulled = &thread->pulled[i];
-        if (pulled->is_job && pulled->bus == bus && atomic_load(&pulled->queue) &&
-            atomic_load(&pulled->refs) > 0)
-            return true;
-    }
-    return false;
-}
-
 void evb_input_add(struct evb_input *input, int64_t share, bool awaited)
 {
     if (atomic_load(&input->output) <= EVB_WHOLE_OUTBOX) /* it only matters up to there */
@@ -290,28 +240,8 @@ void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum
 
 /* ---- threads that take inputs from a queue ---- */
 
-/* Replaces the thread's input, unless `only` is set and that is from another queue. Takes the
- * reference to `input`. */
-static void replace_pull(struct evb_thread *thread, const evbus_queue *only,
-                         struct evb_input *input)
-{
-    struct evb_thread_input *pull = &thread->pull;
-    struct evb_input *old = NULL;
-    pthread_mutex_lock(&pull->lock);
-    if (!only || atomic_load(&pull->queue) == only) {
-        old = pull->input;
-        pull->input = input;
-        pull->life = atomic_load(&thread->life);
-        atomic_store(&pull->queue, input ? input->sub->queue : NULL);
-    }
-    pthread_mutex_unlock(&pull->lock);
-    if (old && old->run.inputs > 1 && !is_inherited(old))
-        evb_shortage_finish(old);
-    evb_input_unref(old);
-}
-
 /* Without memory for a batch, only the last input has the thread's follow-ups. */
-void evb_input_note_pull(struct evb_thread *thread, evbus_event *const events[], int count)
+struct evb_input *evb_input_begin_pull(evbus_event *const events[], int count)
 {
     struct evb_input *last = NULL;
     int inputs = 0;
@@ -322,17 +252,18 @@ void evb_input_note_pull(struct evb_thread *thread, evbus_event *const events[],
             inputs++;
         }
     struct evb_input *batch = inputs > 1 ? input_new(last->sub) : NULL;
-    if (batch)
-        evb_shortage_begin_pull(batch, inputs);
-    for (int i = 0; batch && i < count; i++)
+    if (!batch)
+        return evb_input_ref(last);
+    evb_shortage_begin_pull(batch, inputs);
+    for (int i = 0; i < count; i++)
         if (evb_event_input(events[i]))
             atomic_store(&events[i]->input->batch, evb_input_ref(batch));
-    if (last)
-        replace_pull(thread, NULL, batch ? batch : evb_input_ref(last));
+    return batch;
 }
 
-void evb_input_end_pull(struct evb_thread *thread, const evbus_queue *queue)
+void evb_input_end_pull(struct evb_input *input)
 {
-    if (atomic_load(&thread->pull.queue) == queue)
-        replace_pull(thread, queue, NULL);
+    if (input && input->run.inputs > 1 && !is_inherited(input))
+        evb_shortage_finish(input);
+    evb_input_unref(input);
 }

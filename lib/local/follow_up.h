@@ -6,6 +6,7 @@
 #ifndef EVB_FOLLOW_UP_H
 #define EVB_FOLLOW_UP_H
 #include "base/drop.h"
+#include "base/fork.h"
 #include "event/event_input.h"
 #include "local/sub.h"
 
@@ -21,19 +22,20 @@ void evb_input_close(struct evb_input *input);
 bool evb_input_await(struct evb_input *input, void (*done)(struct evb_input *input, bool safe));
 void evb_input_cancel(struct evb_input *input); /* done() is not called; loop only; NULL is fine */
 
-/* The open input of an event that this thread publishes on `bus`: the one that the event names, or
- * else the one that the thread is handling. A reference, or NULL. */
-struct evb_input *evb_input_find(const void *bus, const evbus_event *event);
-/* Whether the event or the thread's handler names a job, finished or not. */
-bool evb_input_is_job(const void *bus, const evbus_event *event);
+static inline bool evb_input_is_open(const struct evb_input *input) /* NULL is not */
+{
+    return input && !atomic_load_explicit(&input->closed, memory_order_relaxed) &&
+           input->sub->generation == evb_fork_generation();
+}
+
 /* A follow-up enters the outbox. `awaited`: it is not safe yet. */
 void evb_input_add(struct evb_input *input, int64_t share, bool awaited);
 /* It has left the outbox. Releases the caller's reference. */
 void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum evb_fate fate);
 
-/* The thread has taken these events from a queue: what it publishes now follows their inputs. */
-void evb_input_note_pull(struct evb_thread *thread, evbus_event *const events[], int count);
-/* Ends that, if the thread's inputs are from `queue`. */
-void evb_input_end_pull(struct evb_thread *thread, const evbus_queue *queue);
+/* A thread has taken these events from a queue. Returns a reference to the input that its events
+ * follow now, or NULL. evb_input_end_pull() releases it. */
+struct evb_input *evb_input_begin_pull(evbus_event *const events[], int count);
+void evb_input_end_pull(struct evb_input *input);
 
 #endif

@@ -9,9 +9,9 @@
 #include "base/wait.h"
 #include "event/match.h"
 #include "local/queue_pending.h"
-#include "local/cause.h"
 #include "local/explicit.h"
 #include "local/follow_up.h"
+#include "local/pull.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -587,10 +587,8 @@ void evb_queue_invite(evbus_queue *queue)
 
 static void end_pulls(const evbus_queue *queue)
 {
-    for (struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next) {
-        evb_input_end_pull(thread, queue);
-        evb_cause_end_pull(thread, queue);
-    }
+    for (struct evb_thread *thread = evb_thread_first(); thread; thread = thread->next)
+        evb_pull_end(thread, queue);
 }
 
 void evb_queue_clear(evbus_queue *queue)
@@ -804,28 +802,28 @@ static bool is_freed(evbus_queue *queue)
     return freed;
 }
 
-static void note_inputs(evbus_queue *queue, struct evb_thread *thread, evbus_event **events, int n)
+static void note_pull(evbus_queue *queue, struct evb_thread *thread, evbus_event **events, int n,
+                      bool is_cause)
 {
-    evb_input_note_pull(thread, events, n);
+    evb_pull_note(thread, queue, events, n, is_cause);
     if (is_freed(queue))
-        evb_input_end_pull(thread, queue);
+        evb_pull_end(thread, queue);
 }
 
-/* After a pull of several events, it is unknown which of them the thread is handling. */
-static EVB_NOINLINE void watch_pulled(evbus_queue *queue, struct evb_thread *thread,
-                                      const struct evb_fifo_item *item, bool alone)
+/* After a pull of several events, it is unknown which of them the thread is handling. True: the
+ * pull is noted. */
+static EVB_NOINLINE bool watch_pulled(evbus_queue *queue, struct evb_thread *thread,
+                                      struct evb_fifo_item *item, bool alone)
 {
     int watches = evb_metrics_watches(item->sub->metrics);
     if (watches & EVB_WATCH_DURATIONS && evb_thread_samples(thread))
         evb_time_delivery(item->sub->metrics, item->event);
     if (!(watches & EVB_WATCH_INHERIT))
-        return;
+        return false;
     evb_event_mark_cause(item->event);
-    if (!alone)
-        return;
-    evb_cause_note_pull(thread, queue, item->event);
-    if (is_freed(queue))
-        evb_cause_end_pull(thread, queue);
+    if (alone)
+        note_pull(queue, thread, &item->event, 1, true);
+    return alone;
 }
 
 int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **events, int64_t *tags,
@@ -847,9 +845,7 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
         return EVBUS_ENOMEM;
     if (!atomic_load(&queue->sealed))
         evb_queue_settle(pending_of(queue), thread);
-    evb_input_end_pull(thread, queue);
-    if (evb_metrics_watches(queue->metrics) & EVB_WATCH_INHERIT)
-        evb_cause_end_pull(thread, queue);
+    evb_pull_end(thread, queue);
     bool has_inputs = false;
     int64_t deadline_ms = 0;
     int n, most = max < PULL_MOST ? max : PULL_MOST;
@@ -867,18 +863,18 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
                 tags[i] = evb_container(events[i]->delivery, struct evb_answered, delivery)->tag;
             continue;
         }
-        if (evb_metrics_watches(items[i].sub->metrics))
-            watch_pulled(queue, thread, &items[i], n == 1);
+        bool is_noted = evb_metrics_watches(items[i].sub->metrics) &&
+                        watch_pulled(queue, thread, &items[i], n == 1);
         if (tags)
             tags[i] = items[i].sub->tag;
         evb_sub_count(items[i].sub, thread);
-        has_inputs = has_inputs || events[i]->is_input;
+        has_inputs = has_inputs || (events[i]->is_input && !is_noted);
         if (items[i].sub->extra->handled || (events[i]->delivery && !events[i]->delivery->by_hand))
             evb_queue_remember(pending_of(queue), items[i].sub, events[i], thread);
         evb_sub_unref(items[i].sub);
     }
     if (has_inputs) /* which keep the queue */
-        note_inputs(queue, thread, events, n);
+        note_pull(queue, thread, events, n, false);
     return n;
 }
 
