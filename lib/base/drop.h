@@ -32,8 +32,8 @@ enum evb_flush_loss {
 };
 
 /* How an outgoing event can be lost (lib/DESIGN.md): the cause, its statistic, the outcome in its
- * report, what a flush reports, and the fate of its input. Subscribers are told of a gap, unless the
- * input is redelivered. */
+ * report, what a flush reports, and the fate of its input. Subscribers are told of a gap, unless
+ * the input is redelivered. */
 #define EVB_OUTGOING_DROPS(X)                                                                      \
     X(OUTBOX_FULL, evicted, EVICTED, NO_ROOM, EVICTED)                                             \
     X(OUTBOX_AGE, expired, EXPIRED, TOO_OLD, UNCONFIRMED)                                          \

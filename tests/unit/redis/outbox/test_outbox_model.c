@@ -9,6 +9,7 @@
 #include "config/config.h"
 #include "event/seen.h"
 #include "fixtures/item.h"
+#include "fixtures/outbox_states.h"
 #include "harness/check.h"
 #include "harness/failing.h"
 #include "harness/suite.h"
@@ -412,6 +413,7 @@ static void check(void)
     MUST(evb_metrics_read(&metrics, EVB_COUNT_failed_redis) == game.outcomes[EVBUS_FAILED]);
     MUST(evb_metrics_read(&metrics, EVB_COUNT_unknown) == game.outcomes[EVBUS_UNKNOWN]);
     MUST(outbox.with_ttl >= 0);
+    check_account(&account);
 }
 
 static void new_game(int number)
