@@ -15,13 +15,14 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 		password_file.c hello.c fault.c conn.c subs.c script.c args.c denial.c asks.c) \
 	$(addprefix lib/redis/topology/, slot.c trunk.c dialer.c cluster_slots.c cluster.c sentinel_link.c sentinel.c target.c) \
 	$(addprefix lib/redis/outbox_file/, ring_record.c ring_file.c ring_scan.c ring.c ring_open.c) \
-	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c type_counts.c outbox.c \
+	$(addprefix lib/redis/outbox/, item.c window.c account.c tail.c spool.c type_counts.c id_index.c outbox.c \
+		outbox_cancel.c \
 		outbox_write.c outbox_overtake.c outbox_rewind.c outbox_reply.c) \
 	$(addprefix lib/redis/history/, stream.c cursor.c receipts.c pacing.c reader.c server_clock.c recovery.c) \
 	lib/redis/group_index.c \
 	$(addprefix lib/redis/shard/, heart.c shard_cluster.c shard_role.c shard_server.c shard.c shard_pump.c access.c) \
 	$(addprefix lib/redis/side/, blocking.c master_link.c key_router.c) \
-	$(addprefix lib/bus/, partition.c bus.c backpressure.c operation.c sub_options.c feature.c drops.c flow_control.c interest.c deliver.c publish.c receive.c recover.c rollback.c tell.c \
+	$(addprefix lib/bus/, partition.c bus.c backpressure.c own_writes.c operation.c sub_options.c feature.c drops.c flow_control.c interest.c deliver.c publish.c receive.c recover.c rollback.c tell.c \
 		started.c watch.c watchdog.c health.c subscribe.c report.c metrics_text.c connect.c flush.c close.c \
 		restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \

@@ -134,6 +134,7 @@ struct evbus {
     struct evb_node waiters;           /* operations that wait for the connection */
     struct evb_node closers;           /* and for the end of closing */
     struct evb_node deferred;          /* and for the first connection attempt */
+    struct evb_node after_writes;      /* and for earlier events (own_writes.h) */
     struct evb_closing closing;
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     bool warned_of_eviction;

@@ -19,6 +19,7 @@
 #include "bus/interest.h"
 #include "bus/metrics_text.h"
 #include "bus/operation.h"
+#include "bus/own_writes.h"
 #include "bus/receive.h"
 #include "bus/recover.h"
 #include "bus/restore_outbox.h"
@@ -237,6 +238,8 @@ static bool on_idle(void *user)
     bool wrote = false;
     if (!bus->wants_redis)
         return false;
+    if (!evb_list_empty(&bus->after_writes))
+        evb_own_writes_resume(bus);
     if (!bus->cluster)
         return evb_redis_idle(&bus->partition->redis);
     evb_trunks_cork(&bus->cluster->trunks);
@@ -555,6 +558,7 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     evb_list_init(&bus->waiters);
     evb_list_init(&bus->closers);
     evb_list_init(&bus->deferred);
+    evb_list_init(&bus->after_writes);
     evb_metrics_init(&bus->metrics);
     if (read_settings(bus, config) != 0 ||
         evb_registry_init(&bus->registry, bus->wants_redis, evb_interest_changed, bus) != 0)

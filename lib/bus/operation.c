@@ -1,8 +1,10 @@
 /* operation.c - calls that go to the loop, and the threads that wait for them. */
 #include "bus/operation.h"
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/wait.h"
+#include "bus/own_writes.h"
 #include <errno.h>
 #include <stdio.h>
 
@@ -19,6 +21,8 @@ static bool is_first_attempt(const struct evbus *bus)
 static void start_job(struct evb_job *job)
 {
     struct evb_op *op = evb_container(job, struct evb_op, job);
+    if (op->writes)
+        evb_own_writes_begin(op->writes);
     if (op->needs_redis && is_first_attempt(op->bus)) {
         evb_list_push(&op->bus->deferred, &op->node);
         atomic_store(&op->deferred, true);
@@ -61,6 +65,8 @@ int evb_op_run(struct evb_op *op, struct evb_caller *caller, int timeout_ms)
 {
     evb_caller_init(caller, op->bus);
     evb_caller_attach(caller, op);
+    if (op->writes && timeout_ms > 0)
+        op->writes->latest_ms = evb_clock_mono_ms() + timeout_ms / 2;
     int rc = evb_op_post(op);
     if (rc == 0)
         rc = evb_caller_wait(caller, timeout_ms);
@@ -189,6 +195,8 @@ void evb_op_finish(struct evb_op *op, int result, void *value)
 {
     evb_list_remove(&op->node);
     op->finished = true;
+    if (op->writes)
+        evb_own_writes_end(op->writes);
     if (op->has_caller)
         answer(op, result, value);
     else

@@ -10,6 +10,7 @@
 #include "bus/bus.h"
 
 struct evb_op;
+struct evb_own_writes;
 
 struct evb_op_type {                  /* all but `start` may be NULL */
     void (*start)(struct evb_op *op); /* on the loop, even if the bus has closed meanwhile */
@@ -46,7 +47,8 @@ struct evb_op { /* the first member of each operation */
     evbus_done_fn done; /* NULL: none */
     void *user;
     bool has_caller;
-    bool needs_redis; /* it starts only when the first connection attempt has ended */
+    bool needs_redis;              /* it starts only when the first connection attempt has ended */
+    struct evb_own_writes *writes; /* part of the operation; NULL: it waits for no events */
 
     /* atomic: cleared by the result or by the timeout, whichever comes first */
     struct evb_caller *_Atomic caller;

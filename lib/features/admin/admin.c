@@ -100,6 +100,8 @@ void evb_admin_go(struct evb_admin *call)
         evb_admin_end(call, away(call));
         return;
     }
+    if (evb_own_writes_wait(&call->writes))
+        return;
     while (!call->pending ||
            (call->pending < PENDING_MOST && call->has_more && call->has_more(call))) {
         if (!call->ask(call)) {
@@ -117,6 +119,7 @@ void evb_admin_reply(const struct evb_reply *reply, void *user)
     call->interrupted = !reply;
     if (!reply) /* on_link_up() asks again */
         return;
+    call->writes.waited = false;
     if (reply->kind == EVB_REPLY_ERROR)
         evb_admin_end(call, refused(call, reply->text));
     else
@@ -149,6 +152,11 @@ static void start(struct evb_op *op)
         evb_admin_go(admin_of(op));
 }
 
+static void resume(struct evb_own_writes *writes)
+{
+    evb_admin_go(evb_container(writes, struct evb_admin, writes));
+}
+
 /* ---- hooks ---- */
 
 static int open_admin(struct evbus *bus)
@@ -173,6 +181,17 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
     }
 }
 
+/* Other calls were sent before the events that closing has flushed. */
+static bool has_delayed_call(const struct evb_node *calls)
+{
+    EVB_LIST_EACH(calls, node) {
+        const struct evb_admin *call = evb_container(node, struct evb_admin, op.node);
+        if (call->writes.waited && evb_partition_is_ready(call->part))
+            return true;
+    }
+    return false;
+}
+
 static bool close_admin(struct evbus *bus, enum evb_close_phase phase)
 {
     const struct evb_node *calls = &admins_of(bus)->calls;
@@ -180,7 +199,7 @@ static bool close_admin(struct evbus *bus, enum evb_close_phase phase)
         evb_admin_end(evb_container(calls->next, struct evb_admin, op.node), closed());
     if (phase == EVB_CLOSE_FAIL)
         evb_buf_fini(&admins_of(bus)->scan.keys);
-    return true;
+    return phase != EVB_CLOSE_SETTLE || !has_delayed_call(calls);
 }
 
 const struct evb_feature evb_feature_admin = {.state = sizeof(struct admins),
@@ -203,6 +222,8 @@ void *evb_admin_new(struct evbus *bus, size_t size)
     if (!call)
         return NULL;
     call->op.needs_redis = true;
+    call->op.writes = &call->writes;
+    call->writes.resume = resume;
     call->part = bus->partition;
     if (atomic_fetch_add(&admins_of(bus)->count, 1) < CALLS_MOST)
         return call;

@@ -6,6 +6,7 @@
 #ifndef EVB_ADMIN_H
 #define EVB_ADMIN_H
 #include "bus/operation.h"
+#include "bus/own_writes.h"
 #include "features/features.h"
 
 struct evb_admin { /* the first member of each call */
@@ -22,6 +23,7 @@ struct evb_admin { /* the first member of each call */
     void (*fini)(struct evb_admin *call); /* frees what the call owns; may be NULL */
     const char *what, *rights;            /* "dead letters cannot be settled", "+hget"; static */
     evbus_text_fn show;                   /* instead of op.done */
+    struct evb_own_writes writes;         /* set `first` and `last` to wait for earlier events */
 
     /* loop only */
     struct evb_partition *part; /* borrowed: where commands are sent */

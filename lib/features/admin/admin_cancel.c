@@ -8,14 +8,22 @@
 
 struct cancel {
     struct evb_admin base;
-    char type[EVB_TYPE_MAX + 1], id[EVB_TEXT_MAX + 1];
+    char id[EVB_TEXT_MAX + 1];
+    struct evb_buf channel;
     uint64_t number; /* random: identifies the receipt (cancel.lua) */
 
     /* loop only */
+    struct evb_cancellation order;
     struct evb_replica_wait replicas;
     bool cancelled;
 };
 
+static bool is_superseded(const struct cancel *call)
+{
+    return call->order.state == EVB_CANCELLATION_SUPERSEDED;
+}
+
+/* With an empty id, the script cancels nothing and only gives the replicas a write to confirm. */
 static bool ask_cancel(struct evb_admin *base)
 {
     struct cancel *call = evb_container(base, struct cancel, base);
@@ -26,16 +34,24 @@ static bool ask_cancel(struct evb_admin *base)
     if (evb_redis_needs_replicas(redis))
         evb_words_printf(&args.keys, "%s:cancel:%s:%s", evb_redis_key(redis, EVB_KEY_LATER),
                          base->op.bus->node, EVB_NUMBER((int64_t)(call->number >> 1)));
-    evb_words_printf(&args.values, "%s%s", base->part->prefix, call->type);
-    EVB_WORDS(&args.values, call->id);
+    EVB_WORDS(&args.values, call->channel.data, is_superseded(call) ? "" : call->id);
     return evb_redis_run(redis, EVB_SCRIPT_CANCEL, &args, evb_admin_reply, base);
+}
+
+static void succeed(struct cancel *call)
+{
+    bool cancelled = call->cancelled || call->order.removed;
+    evb_cancellation_commit(&call->order, cancelled);
+    evb_admin_end(&call->base, cancelled);
 }
 
 static void on_replicas(struct evb_replica_wait *wait, bool enough)
 {
     struct cancel *call = evb_container(wait, struct cancel, replicas);
-    if (enough || evb_admin_is_given_up(&call->base))
-        evb_admin_end(&call->base, enough ? call->cancelled : EVBUS_ETIMEDOUT);
+    if (enough)
+        succeed(call);
+    else if (evb_admin_is_given_up(&call->base))
+        evb_admin_end(&call->base, EVBUS_ETIMEDOUT);
 }
 
 /* If the connection is lost before the replicas confirm, the call is repeated after
@@ -43,16 +59,20 @@ static void on_replicas(struct evb_replica_wait *wait, bool enough)
 static void take_cancelled(struct evb_admin *base, const struct evb_reply *reply)
 {
     struct cancel *call = evb_container(base, struct cancel, base);
-    call->cancelled = evb_reply_fits(reply, ":") && reply->integer == 1;
+    if (!is_superseded(call))
+        call->cancelled = evb_reply_fits(reply, ":") && reply->integer == 1;
+    evb_cancellation_answered(&call->order);
     if (evb_redis_needs_replicas(&base->part->redis))
         evb_redis_await(&base->part->redis, &call->replicas);
     else
-        evb_admin_end(base, call->cancelled);
+        succeed(call);
 }
 
 static void cancel_fini(struct evb_admin *base)
 {
-    evb_list_remove(&evb_container(base, struct cancel, base)->replicas.node);
+    struct cancel *call = evb_container(base, struct cancel, base);
+    evb_list_remove(&call->replicas.node);
+    evb_buf_fini(&call->channel);
 }
 
 struct evb_admin *evb_cancel_new(struct evbus *bus, const char *type, const char *id)
@@ -72,7 +92,6 @@ struct evb_admin *evb_cancel_new(struct evbus *bus, const char *type, const char
     if (!call)
         return NULL;
     memcpy(call->id, id, strlen(id) + 1);
-    memcpy(call->type, type, strlen(type) + 1);
     evb_rand_bytes(&call->number, sizeof call->number);
     evb_list_init(&call->replicas.node);
     call->replicas.fn = on_replicas;
@@ -82,6 +101,15 @@ struct evb_admin *evb_cancel_new(struct evbus *bus, const char *type, const char
     call->base.take = take_cancelled;
     call->base.what = "a scheduled event cannot be cancelled";
     call->base.rights = "+hget +hdel +zadd +zremrangebyscore";
+    struct evb_partition *part = call->base.part;
+    evb_buf_printf(&call->channel, "%s%s", part->prefix, type);
+    if (call->channel.failed) {
+        evb_admin_free(&call->base);
+        evb_fail_memory();
+        return NULL;
+    }
+    evb_own_writes_init_cancel(&call->base.writes, part, &call->order, call->channel.data,
+                               call->id);
     return &call->base;
 }
 

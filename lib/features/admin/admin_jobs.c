@@ -46,7 +46,6 @@ struct jobs {
     int64_t state; /* enum evb_job_state */
     int64_t with_data, only_counts;
     struct evb_partition *first, *last;
-    int64_t end_ms; /* monotonic */
 
     /* loop only; a cursor has the partition and the members up to `total` */
     enum stage stage;
@@ -55,6 +54,7 @@ struct jobs {
     char place[PLACE_ROOM]; /* where the stage continues; "": at its beginning */
     int64_t scanned, total; /* total -1: not counted */
     enum stage resumed;     /* the stage that follows REGISTRY */
+    int64_t end_ms;         /* monotonic; 0: the page has not begun */
     struct evb_group_scan registry;
     struct evb_rows groups; /* of this partition, by "TYPE\0GROUP" */
     struct evb_buf out;
@@ -522,7 +522,10 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
 
 static bool ask(struct evb_admin *base)
 {
-    return stages[jobs_of(base)->stage].ask(jobs_of(base));
+    struct jobs *all = jobs_of(base);
+    if (!all->end_ms)
+        all->end_ms = evb_clock_mono_ms() + PAGE_MS;
+    return stages[all->stage].ask(all);
 }
 
 /* ---- any thread ---- */
@@ -578,6 +581,8 @@ static int start(struct jobs *all, const char *cursor)
         pattern ? evb_partition_of_pattern(parts, pattern, strlen(pattern)) : NULL;
     all->first = part ? part : parts;
     all->last = part ? part : parts + parts->count - 1;
+    all->base.writes.first = cursor ? NULL : all->first; /* the first page has waited */
+    all->base.writes.last = all->last;
     bool counts = is_search(all) || all->only_counts;
     all->total = counts ? 0 : -1;
     if (!cursor)
@@ -606,7 +611,6 @@ static struct evb_admin *jobs_new(struct evbus *bus, const char *text)
     all->query = (struct evb_query){
         .limit = LIMIT, .since.kind = EVB_MOMENT_ALL, .until.kind = EVB_MOMENT_NOW};
     all->state = EVB_JOB_ANY;
-    all->end_ms = evb_clock_mono_ms() + PAGE_MS;
     char *cursor = NULL;
     const struct evb_option table[] = {
         {"type", EVB_VALUE_TEXT, NULL, 1, 4096, &all->query.pattern},

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/operation.h"
+#include "bus/own_writes.h"
 #include "bus/receive.h"
 #include "event/codec.h"
 #include "features/features.h"
@@ -44,6 +45,7 @@ struct evb_history { /* one running query */
     struct evb_query query;
     evbus_list_fn fn;
     bool asks_both; /* the ring first, then Redis */
+    struct evb_own_writes writes;
 
     /* loop only */
     bool in_ring; /* the current source is the ring; otherwise Redis */
@@ -336,6 +338,7 @@ static void on_page(const struct evb_reply *reply, void *user)
     struct evb_history *history = user;
     struct evbus *bus = history->op.bus;
     int rc = 0;
+    history->writes.waited = false;
     if (!reply) {
         rc = away(bus, true);
     } else if (history->op.finished) {
@@ -430,7 +433,13 @@ static void start(struct evb_op *op)
 {
     evb_list_push(&queries_of(op->bus)->list, &op->node);
     op->job.run = go_on;
-    history_go(history_of(op));
+    if (!evb_own_writes_wait(&history_of(op)->writes))
+        history_go(history_of(op));
+}
+
+static void resume(struct evb_own_writes *writes)
+{
+    history_go(evb_container(writes, struct evb_history, writes));
 }
 
 /* Ends a page. `error` is 0, or an error whose message is set. `last`: the source has no more
@@ -468,6 +477,10 @@ static bool close_queries(struct evbus *bus, enum evb_close_phase phase)
     const struct evb_node *list = &queries_of(bus)->list;
     while (phase == EVB_CLOSE_FAIL && !evb_list_empty(list))
         end(evb_container(list->next, struct evb_history, op.node), closed());
+    EVB_LIST_EACH(list, node) /* other queries were sent before the events that were flushed */
+        if (phase == EVB_CLOSE_SETTLE &&
+            evb_container(node, struct evb_history, op.node)->writes.waited)
+            return false;
     return true;
 }
 
@@ -506,6 +519,10 @@ static struct evb_history *history_new(struct evbus *bus, const char *text)
             pattern ? evb_partition_of_pattern(bus->partition, pattern, strlen(pattern)) : NULL;
         history->redis.part = part ? part : bus->partition;
         history->redis.last_part = part ? part : &bus->partition[bus->partition->count - 1];
+        history->writes.first = history->op.needs_redis ? history->redis.part : NULL;
+        history->writes.last = history->redis.last_part;
+        history->writes.resume = resume;
+        history->op.writes = &history->writes;
         return history;
     }
     evb_op_free(&history->op);

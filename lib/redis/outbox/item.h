@@ -38,7 +38,10 @@ enum evb_item_state {
 };
 
 struct evb_item {
-    struct evb_job job;   /* posts the item to the loop */
+    union {
+        struct evb_job job;    /* posts the item to the loop */
+        struct evb_node by_id; /* afterwards: see id_index.h */
+    };
     struct evb_node node; /* in the outbox's sequence */
 
     /* fixed when it is posted */

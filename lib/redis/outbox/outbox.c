@@ -43,6 +43,8 @@ static void remove_item(struct evb_outbox *outbox, struct evb_item *item)
         if (outbox->passed[i] == &item->node)
             outbox->passed[i] = item->node.prev;
     evb_list_remove(&item->node);
+    if (evb_id_index_covers(item))
+        evb_id_index_remove(&outbox->by_id, item);
     evb_item_free(item);
 }
 
@@ -250,7 +252,8 @@ static void release_input(struct evb_outbox *outbox, struct evb_item *item, enum
 void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int outcome, int error,
                        int64_t receivers)
 {
-    bool stays = outcome == EVBUS_ACKED && outbox->window.length_ms > 0 && !item->mark;
+    bool stays =
+        outcome == EVBUS_ACKED && outbox->window.length_ms > 0 && item->sent != EVB_ITEM_UNSENT;
     if (!item->mark) {
         if (outcome != EVBUS_ACKED)
             lose(outbox, item, outcome, error);
@@ -368,6 +371,8 @@ void evb_outbox_take(struct evb_outbox *outbox, struct evb_item *item)
 {
     evb_tail_taken(&outbox->tail, item);
     evb_list_push(&outbox->items, &item->node);
+    if (evb_id_index_covers(item))
+        evb_id_index_add(&outbox->by_id, item);
     if (item->state == EVB_ITEM_UNCHECKED) {
         evb_window_add(&outbox->window, item);
         evb_outbox_trim(outbox);

@@ -17,6 +17,7 @@
 #include "base/log.h"
 #include "base/metrics.h"
 #include "redis/outbox/account.h"
+#include "redis/outbox/id_index.h"
 #include "redis/outbox/item.h"
 #include "redis/conn/resp.h"
 #include "redis/outbox/spool.h"
@@ -73,6 +74,7 @@ struct evb_outbox {
     struct evb_window window; /* acknowledged events; they yield room to the others */
 
     /* loop only */
+    struct evb_id_index by_id;
     struct evb_node node;  /* among the account's */
     struct evb_node items; /* the sequence */
     struct evb_node

@@ -4,6 +4,7 @@
 #include "base/err.h"
 #include "event/seen.h"
 #include "redis/outbox/outbox.h"
+#include "redis/outbox/outbox_cancel.h"
 #include <stdio.h>
 
 static bool needs_script(const struct evb_outbox *outbox, const struct evb_item *item)
@@ -300,6 +301,8 @@ size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size
         bytes += evb_item_length(item);
         if (count > 0 && (events > most || (more > 0 && groups > EVB_CALL_GROUPS) ||
                           !command_holds(outbox, items[0], events, bytes, groups)))
+            break;
+        if (evb_id_index_covers(item) && !evb_cancellations_let_pass(outbox, item))
             break;
         write_one(outbox, item);
         items[count++] = item;

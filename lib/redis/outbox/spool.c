@@ -332,6 +332,14 @@ void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_i
         evb_loop_wake(loop);
 }
 
+static void note_marking(struct evb_spool *spool, int error)
+{
+    if (error && !spool->failing)
+        evb_log(spool->log, EVBUS_LOG_WARNING, "%s: the next process may send events again",
+                evbus_last_error());
+    spool->failing = error != 0;
+}
+
 void evb_spool_finish(struct evb_spool *spool, struct evb_item *item, bool window)
 {
     struct evb_slot *slot = item->slot;
@@ -353,10 +361,15 @@ void evb_spool_finish(struct evb_spool *spool, struct evb_item *item, bool windo
         error = evb_ring_lower_version(&spool->ring);
         pthread_mutex_unlock(&spool->lock);
     }
-    if (error && !spool->failing)
-        evb_log(spool->log, EVBUS_LOG_WARNING, "%s: the next process may send events again",
-                evbus_last_error());
-    spool->failing = error != 0;
+    note_marking(spool, error);
+}
+
+void evb_spool_forget(struct evb_spool *spool, const struct evb_item *item)
+{
+    pthread_mutex_lock(&spool->lock);
+    int error = item->place ? evb_ring_forget(&spool->ring, item->place) : 0;
+    pthread_mutex_unlock(&spool->lock);
+    note_marking(spool, error);
 }
 
 uint64_t evb_spool_place(const struct evb_spool *spool, const struct evb_item *item)

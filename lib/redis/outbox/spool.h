@@ -57,6 +57,8 @@ void evb_spool_post(struct evb_spool *spool, struct evb_loop *loop, struct evb_i
  * stays readable in the failover window; that may be repeated after a resend. Loop only; may
  * lock. */
 void evb_spool_finish(struct evb_spool *spool, struct evb_item *item, bool window);
+/* Takes an acknowledged item's record out of the failover window. Loop only; locks. */
+void evb_spool_forget(struct evb_spool *spool, const struct evb_item *item);
 /* The logical offset of the item's record; 0: it has none. Loop only, like the next function. */
 uint64_t evb_spool_place(const struct evb_spool *spool, const struct evb_item *item);
 /* Records before this logical offset have left the window. */

@@ -180,10 +180,19 @@ int evb_ring_start_window(struct evb_ring *ring, uint64_t place)
     return evb_file_write(&ring->file, &place, sizeof place, EVB_HEADER_WINDOW);
 }
 
+static bool is_intact(const struct evb_ring *ring, uint64_t place)
+{
+    return ring->tail <= place + ring->header.room;
+}
+
 int evb_ring_ack_again(struct evb_ring *ring, uint64_t place, int64_t unix_ms)
 {
-    bool intact = ring->tail <= place + ring->header.room;
-    return intact ? set_state(ring, place, evb_record_acked_state(unix_ms)) : 0;
+    return is_intact(ring, place) ? set_state(ring, place, evb_record_acked_state(unix_ms)) : 0;
+}
+
+int evb_ring_forget(struct evb_ring *ring, uint64_t place)
+{
+    return is_intact(ring, place) ? set_state(ring, place, EVB_RECORD_DONE) : 0;
 }
 
 uint64_t evb_ring_pending(struct evb_ring *ring)

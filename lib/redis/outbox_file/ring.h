@@ -75,6 +75,8 @@ void evb_ring_release(struct evb_slot *slot);
 int evb_ring_start_window(struct evb_ring *ring, uint64_t place);
 /* Renews the time of a record in the window, unless it was overwritten. */
 int evb_ring_ack_again(struct evb_ring *ring, uint64_t place, int64_t unix_ms);
+/* Marks a record in the window as done, unless it was overwritten. */
+int evb_ring_forget(struct evb_ring *ring, uint64_t place);
 uint64_t evb_ring_pending(struct evb_ring *ring);
 /* Returns the file to version 1 if no pending record needs version 2 any more. */
 int evb_ring_lower_version(struct evb_ring *ring);
