@@ -186,7 +186,7 @@ static void cancel(const evbus_event *event)
         free(id);
 }
 
-/* A cancellation would overtake its event if it did not wait for the report. */
+/* Cancels after the report, because a released library lets a cancellation overtake its event. */
 static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *cancels)
 {
     (void)receivers;
