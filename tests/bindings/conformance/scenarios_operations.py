@@ -11,7 +11,7 @@ def history_delay_and_locks(run: Run) -> None:
     subject, peer = run.subject(), run.peer()
     subject.publish("task", numbered(3))
     same(subject.do("history", "type=task"), numbered(3)[::-1], "the history")
-    subject.send("publish", "later", "none", "id=a", "delay=3600000")  # without a flush
+    subject.do("publish", "later", "none", "id=a", "delay=3600000")  # without a flush
     same([subject.do("unschedule", "later", "a") for _ in range(2)], [["1"], ["0"]], "cancelling twice")
     peer.do("connected")
     same([subject.do("lock", "k"), peer.do("lock", "k")], [["1"], ["0"]], "two processes lock one key")
