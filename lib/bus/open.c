@@ -11,6 +11,7 @@
 #include "base/wait.h"
 #include "bus/backpressure.h"
 #include "bus/close.h"
+#include "bus/dating.h"
 #include "bus/deliver.h"
 #include "bus/drops.h"
 #include "bus/feature.h"
@@ -77,8 +78,10 @@ static void on_link_up(struct evb_partition *part)
 {
     struct evbus *bus = part->bus;
     int64_t away_us = part->gap_from_us;
-    if (!part->was_ready)
+    if (!part->was_ready) {
         evb_receipts_begin(&part->receipts, part->redis.stream.facts.last);
+        evb_dating_correct_outbox(part);
+    }
     evb_recover_ready(part);
     EVB_FEATURES(link_up, feature)
         feature->link_up(part, away_us);

@@ -22,6 +22,7 @@
 #include "base/json.h"
 #include "base/pool.h"
 #include "bus/backpressure.h"
+#include "bus/dating.h"
 #include "bus/deliver.h"
 #include "bus/feature.h"
 #include "config/config.h"
@@ -288,6 +289,8 @@ static void take_job(struct evb_job *job)
 {
     struct evb_item *item = evb_container(job, struct evb_item, job);
     struct evb_account *account = item->outbox->account;
+    if (item->event)
+        item = evb_dating_correct(item);
     evb_outbox_take(item->outbox, item);
     yield_if_full(account);
 }
@@ -498,7 +501,8 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
     item->silent = count_silent(publish);
     item->report = publish->report;
     item->user = publish->user;
-    item->event = publish->report ? evbus_event_ref(event) : NULL;
+    bool may_be_early = evb_dating_has_due_time(event) && !publish->later && bus->keeps_history;
+    item->event = publish->report || may_be_early ? evbus_event_ref(event) : NULL;
     set_times(bus, item, event, publish);
     item->outcome = publish->route == EVB_ROUTE_REPORT ? EVBUS_LOCAL_DONE : EVBUS_EVICTED;
     item->job.run = publish->route != EVB_ROUTE_OUTBOX ? report_job : take_job;

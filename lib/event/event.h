@@ -50,7 +50,8 @@ struct evb_exchange {            /* of a request or a reply */
     struct evb_text in_reply_to; /* of a reply: the request's id */
     struct evb_text error;       /* of a reply: why there is no answer; ptr NULL: there is one */
     int64_t deadline_ms;         /* of a request: Unix time; INT64_MAX: none */
-    int64_t elsewhere_ms; /* other machines are told so much more: see evb_bus_set_deadline() */
+    /* Added to the deadline for other machines: see evb_bus_set_deadline() and bus/dating.c. */
+    _Atomic int64_t elsewhere_ms;
     atomic_bool answered; /* of a request: this process has replied to it or refused it */
 };
 

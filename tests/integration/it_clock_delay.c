@@ -247,6 +247,105 @@ START_TEST(a_due_time_waits_for_the_servers_clock)
 }
 END_TEST
 
+/* ---- before the server's clock is known ---- */
+
+static void publish_due(evbus *bus, int number, int64_t due_ms, int sent)
+{
+    evbus_event *event = event_numbered("t.n", 0, number, 0);
+    ck_assert_int_eq(evbus_event_set_due_us(event, due_ms * 1000), 0);
+    ck_assert_int_eq(evbus_publish_event(bus, event, 0), sent);
+    evbus_event_unref(event);
+}
+
+static evbus *open_unconnected(int variant)
+{
+    char path[200];
+    snprintf(path, sizeof path, "%s/unconnected", server->folder);
+    server_stop(server);
+    return server_bus(server, "outbox.file", variant == 1 ? path : "", "outbox.bytes", "1MiB",
+                      "wire.format", variant == 2 ? "cloudevents" : "evbus", "outbox.age", "1h",
+                      NULL);
+}
+
+/* Both due times have passed for the publisher, but only the second for the server. */
+START_TEST(a_due_time_before_connecting_waits_for_the_servers_clock)
+{
+    struct recorder seen;
+    begin(STEP_S);
+    evbus *listener = server_bus(server, "redis.ping.interval", "200ms", NULL);
+    listen_on(listener, &seen);
+    evbus *bus = open_unconnected(_i);
+    called_ms = now_wall_us() / 1000;
+    publish_due(bus, 3, called_ms + DELAY_MS, EVBUS_SENT_LOCAL | EVBUS_SENT_OUTBOX);
+    publish_due(bus, 1, called_ms - DELAY_MS, EVBUS_SENT_LOCAL | EVBUS_SENT_OUTBOX);
+    ck_assert_int_gt(publish_numbered(bus, "t.n", 0, 2), 0);
+    server_continue(server);
+    expect_due(bus, DELAY_MS);
+    expect_in_order(&seen, 2);
+    clock_server_set(server, STEP_S);
+    expect_in_order(&seen, 3);
+    expect_accounts(bus);
+    bus_end(bus);
+    end(listener);
+    recorder_fini(&seen);
+}
+END_TEST
+
+static int reply_to_request(evbus_sub *sub, evbus_event *request, void *bus)
+{
+    (void)sub;
+    return evbus_reply_error(bus, request, "received");
+}
+
+static _Atomic int64_t deadline_ms;
+
+static int note_deadline(evbus_sub *sub, evbus_event *request, void *bus)
+{
+    deadline_ms = evbus_event_deadline_ms(request);
+    return reply_to_request(sub, request, bus);
+}
+
+static void count_refusal(evbus_event *reply, int error, void *count)
+{
+    (void)reply;
+    atomic_fetch_add((atomic_int *)count, error == EVBUS_EREMOTE);
+}
+
+/* The server is ahead, so the deadline on the wire must be later than the requester's own. */
+START_TEST(a_request_before_connecting_gets_the_servers_deadline)
+{
+    atomic_int replies = 0;
+    begin(-STEP_S);
+    evbus *responder = server_bus(server, NULL);
+    evbus_sub *sub = bus_subscribe(responder, "t.n", NULL, note_deadline, responder);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    evbus *bus = open_unconnected(_i);
+    evbus_event *request = evbus_event_new("t.n");
+    called_ms = now_wall_us() / 1000;
+    ck_assert_int_eq(evbus_request_async(bus, request, "timeout=10m", count_refusal, &replies), 0);
+    evbus_event_unref(request);
+    server_continue(server);
+    expect_count(&replies, 1, SOON);
+    ck_assert_int_ge(deadline_ms, called_ms + DELAY_MS - MARGIN_MS);
+    ck_assert_int_le(deadline_ms, now_wall_us() / 1000 + DELAY_MS + MARGIN_MS);
+    bus_end(bus);
+    end(responder);
+}
+END_TEST
+
+START_TEST(a_local_request_does_not_wait_for_the_servers_clock)
+{
+    begin(-STEP_S);
+    evbus *bus = open_unconnected(0);
+    bus_subscribe(bus, "t.n", NULL, reply_to_request, bus);
+    evbus_event *request = evbus_event_new("t.n");
+    ck_assert_ptr_null(evbus_request(bus, request, suite_patience(SOON)));
+    ck_assert_str_eq(evbus_last_error(), "received");
+    evbus_event_unref(request);
+    end(bus);
+}
+END_TEST
+
 /* ---- retries and takeovers ---- */
 
 static void publish_jobs(evbus *bus, int count)
@@ -326,6 +425,9 @@ int main(int argc, char **argv)
     add_loop(suite, "step", a_step_forward_makes_an_event_due, 1);
     add_loop(suite, "resend", a_resent_event_is_delivered_once, 1);
     add_loop(suite, "due_time", a_due_time_waits_for_the_servers_clock, 1);
+    add_loop(suite, "first_due_time", a_due_time_before_connecting_waits_for_the_servers_clock, 3);
+    add_loop(suite, "first_request", a_request_before_connecting_gets_the_servers_deadline, 3);
+    add_loop(suite, "local_request", a_local_request_does_not_wait_for_the_servers_clock, 1);
     add_loop(suite, "retries", a_step_back_does_not_hold_up_retries, 1);
     add_loop(suite, "takeovers", a_step_back_does_not_hold_up_takeovers, 1);
     return suite_run(suite, argc, argv);

@@ -119,6 +119,11 @@ struct evb_position evb_server_clock_reached(const struct evb_server_clock *cloc
     return count ? clock->samples[count - 1].last : (struct evb_position){0, 0};
 }
 
+bool evb_server_clock_is_known(const struct evb_server_clock *clock)
+{
+    return atomic_load(&clock->boot_offset_ms) != 0;
+}
+
 int64_t evb_server_clock_now_ms(const struct evb_server_clock *clock)
 {
     int64_t offset_ms = atomic_load(&clock->boot_offset_ms);
@@ -133,7 +138,7 @@ int64_t evb_server_clock_latest_ms(const struct evb_server_clock *clock)
 
 int64_t evb_server_clock_ahead_ms(const struct evb_server_clock *clock)
 {
-    if (!atomic_load(&clock->boot_offset_ms))
+    if (!evb_server_clock_is_known(clock))
         return 0;
     int64_t ahead_ms = evb_clock_us() / 1000 - evb_server_clock_now_ms(clock);
     return llabs(ahead_ms) < AGREE_MS ? 0 : ahead_ms;

@@ -8,6 +8,7 @@
 #include "event/position.h"
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 enum { EVB_CLOCK_SAMPLES = 32 };
@@ -45,6 +46,7 @@ struct evb_position evb_server_clock_reached(const struct evb_server_clock *cloc
 
 /* ---- any thread ---- */
 
+bool evb_server_clock_is_known(const struct evb_server_clock *clock);
 /* The server's time, never too early; this machine's if it is unknown. */
 int64_t evb_server_clock_now_ms(const struct evb_server_clock *clock);
 /* The same, but a step back does not lower it. */

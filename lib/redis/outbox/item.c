@@ -308,6 +308,26 @@ struct evb_item *evb_item_encode(const char *prefix, size_t prefix_length, bool 
                           event, local, form);
 }
 
+struct evb_item *evb_item_encode_copy(const struct evb_item *item, size_t prefix_length,
+                                      bool sharded, struct evb_form form)
+{
+    struct evb_item *copy =
+        evb_item_encode(item->channel.ptr, prefix_length, sharded, item->event, item->local, form);
+    if (!copy)
+        return NULL;
+    struct evb_item encoded = *copy;
+    *copy = *item;
+    copy->bytes = encoded.bytes;
+    copy->length = encoded.length;
+    copy->channel = encoded.channel;
+    copy->channel_word = encoded.channel_word;
+    copy->seq_slot = encoded.seq_slot;
+    copy->envelope = encoded.envelope;
+    if (copy->seq)
+        evb_codec_write_seq(copy->seq_slot, copy->seq);
+    return copy;
+}
+
 struct evb_item *evb_item_encode_to(struct evb_text channel, bool sharded, evbus_event *event,
                                     bool local)
 {

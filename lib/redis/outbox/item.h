@@ -44,7 +44,7 @@ struct evb_item {
     /* fixed when it is posted */
     struct evb_outbox *outbox; /* borrowed: for `job` */
     struct evb_slot *slot;     /* borrowed: its record in the outbox file (ring.h); NULL: none */
-    evbus_event *event;        /* ref; only with a report */
+    evbus_event *event;        /* ref; only with a report, or for bus/dating.c */
     struct evb_input *input;   /* ref: it is a follow-up of this one, until its outcome; or NULL */
     size_t size;               /* bytes reserved */
     int64_t accepted_ms;       /* monotonic; once acknowledged, the time of that */
@@ -193,6 +193,10 @@ void evb_items_add_words(struct evb_item *const items[], size_t count, bool clos
  * memory. */
 struct evb_item *evb_item_encode(const char *prefix, size_t prefix_length, bool sharded,
                                  evbus_event *event, bool local, struct evb_form form);
+/* A shallow copy of an item that has `event`, with its command encoded again. Only one of the two
+ * may be freed with evb_item_free(), and the other with evb_pool_give(). NULL: no memory. */
+struct evb_item *evb_item_encode_copy(const struct evb_item *item, size_t prefix_length,
+                                      bool sharded, struct evb_form form);
 /* Builds an item from a numbered envelope, for the channel `prefix` + `type`. NULL: no memory. */
 struct evb_item *evb_item_restore(struct evb_text prefix, struct evb_text type, bool sharded,
                                   struct evb_text envelope);

@@ -1,0 +1,89 @@
+/*
+ * dating.c - corrects events that were published before the server's clock was known. Publishing
+ * does not wait for that clock, and uses this machine's instead. Before such an event is sent, a
+ * request gets its deadline on the server's clock, and an event that is not yet due there is
+ * scheduled. If the clocks agree, or memory runs out, nothing changes. Loop only.
+ */
+#include "bus/dating.h"
+#include "base/alloc.h"
+#include "base/pool.h"
+#include "bus/publish.h"
+
+static struct evb_item *encode_copy(const struct evb_partition *part, const struct evb_item *item,
+                                    struct evb_form form)
+{
+    return evb_item_encode_copy(item, part->prefix_length, part->bus->sharded, form);
+}
+
+static struct evb_item *replace(struct evb_item *item, struct evb_item *copy)
+{
+    evb_list_init(&copy->node);
+    evb_list_insert(&item->node, &copy->node);
+    evb_list_remove(&item->node);
+    evb_pool_give(item);
+    return copy;
+}
+
+static struct evb_item *correct_deadline(const struct evb_partition *part, struct evb_item *item)
+{
+    const evbus_event *event = item->event;
+    struct evb_exchange *exchange = event->exchange;
+    if (!exchange->reply_to.ptr || exchange->deadline_ms == INT64_MAX || exchange->elsewhere_ms)
+        return item;
+    int64_t ahead_ms = evb_server_clock_ahead_ms(&part->redis.recovery.clock);
+    if (ahead_ms >= 0)
+        return item;
+    exchange->elsewhere_ms = -ahead_ms;
+    struct evb_item *copy = encode_copy(
+        part, item, evb_forms_of(&part->bus->forms, event->type.ptr, event->type.length));
+    return copy ? replace(item, copy) : item;
+}
+
+static struct evb_item *correct_due_time(const struct evb_partition *part, struct evb_item *item)
+{
+    const struct evb_server_clock *clock = &part->redis.recovery.clock;
+    int64_t due_ms = item->event->time_us / 1000;
+    if (evb_server_clock_ahead_ms(clock) <= 0 || due_ms <= evb_server_clock_now_ms(clock))
+        return item;
+    struct evb_item *copy = encode_copy(part, item, (struct evb_form){0});
+    if (!copy)
+        return item;
+    copy->replaces = false;
+    copy->rows = (struct evb_buf){0};
+    if (evb_publish_schedule(part->bus, copy, copy->event, due_ms)) {
+        evb_buf_fini(&item->rows);
+        return replace(item, copy);
+    }
+    evb_free(copy->settles);
+    evb_buf_fini(&copy->rows);
+    evb_pool_give(copy);
+    return item;
+}
+
+struct evb_item *evb_dating_correct(struct evb_item *item)
+{
+    const struct evb_partition *part =
+        evb_container(item->outbox, struct evb_partition, redis.outbox);
+    if (!evb_server_clock_is_known(&part->redis.recovery.clock) || item->direct)
+        return item;
+    if (item->event->exchange)
+        item = correct_deadline(part, item);
+    else if (evb_dating_has_due_time(item->event) && !item->due_ms)
+        item = correct_due_time(part, item);
+    if (!item->report) {
+        evbus_event_unref(item->event);
+        item->event = NULL;
+    }
+    return item;
+}
+
+void evb_dating_correct_outbox(struct evb_partition *part)
+{
+    struct evb_outbox *outbox = &part->redis.outbox;
+    EVB_LIST_EACH(&outbox->items, node) {
+        struct evb_item *item = evb_item_of(node);
+        if (item->event && item->sent == EVB_ITEM_UNSENT)
+            evb_dating_correct(item);
+    }
+    evb_outbox_reset_cursors(outbox);
+}

@@ -1,0 +1,19 @@
+/* dating.h - corrects events that were published before the server's clock was known. */
+#ifndef EVB_DATING_H
+#define EVB_DATING_H
+#include "bus/bus.h"
+
+/* Whether an event that is published immediately has a due time, which may not have passed on the
+ * server's clock. Its item then needs `event` even without a report. Any thread. */
+static inline bool evb_dating_has_due_time(const evbus_event *event)
+{
+    return event->schedule == EVB_SCHEDULE_LATER && event->has_time && !event->exchange;
+}
+
+/* For an unsent item with `event`: returns it, or frees it and returns a corrected one that has its
+ * place in its list. Does nothing while the clock is unknown. Loop only, like the next function. */
+struct evb_item *evb_dating_correct(struct evb_item *item);
+/* Corrects the partition's outbox, before a connection sends from it. */
+void evb_dating_correct_outbox(struct evb_partition *part);
+
+#endif
