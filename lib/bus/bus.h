@@ -30,6 +30,14 @@ struct evb_type_hops {
 };
 enum { EVB_HOP_TYPES = 64 };
 
+/* With outbox.file, closing has begun during the first connection attempt. Times are monotonic. */
+struct evb_first_send {
+    int patience_ms;     /* the longest wait without progress */
+    int64_t until_ms;    /* the end of the wait despite progress; 0: closing began later */
+    int64_t progress;    /* acknowledged events, plus 1 once the attempt has ended */
+    int64_t progress_ms; /* when that last changed, or closing began */
+};
+
 struct evb_closing { /* the progress of close.c; loop only */
     size_t step;
     struct evb_job job; /* runs the steps */
@@ -45,6 +53,7 @@ struct evb_closing { /* the progress of close.c; loop only */
     int64_t checked_ms;      /* monotonic: when the steps last ran */
     int64_t running_ms;      /* a clock that leaves out the time for which the loop did not run */
     int64_t untaken_ms;      /* on that clock: since when their backlog has not moved; 0: it has */
+    struct evb_first_send first_send;
 };
 
 struct evb_backpressure { /* of backpressure.c */

@@ -36,6 +36,7 @@ enum { REST_MS = 10 };
 enum { INPUTS_MS = 2000, MASTER_MS = 1000 };
 enum { HAND_OVER_MS = 1000 }; /* a shorter close releases all leases together */
 enum { EXIT_MS = 500 };       /* for the loop to report what the end of the process drops */
+enum { CONNECT_MS = 2000 };   /* with outbox.file: the longest wait for the first connection */
 enum { LOOK_MS = 20 };        /* the longest pause between two checks of a step */
 enum { GAP_MOST_MS = 100 };   /* a longer gap between two checks counts as only this much */
 /* The wait for queue consumers: with a timeout of -1; with 0, where the caller's limit is unknown;
@@ -86,6 +87,25 @@ void evb_bus_close_again(struct evbus *bus)
     bus->closing.paused = false;
 }
 
+/* Ends the events in the outboxes, and logs how many of them the outbox file keeps. */
+static void abandon_outboxes(struct evbus *bus)
+{
+    long long kept = 0;
+    EVB_PARTITIONS(bus, part) {
+        if (!part->redis.loop) /* opening the bus did not get so far */
+            continue;
+        EVB_LIST_EACH(&part->redis.outbox.items, node)
+            kept += evb_item_of(node)->slot && !evb_item_is_in_window(evb_item_of(node));
+        evb_outbox_abandon(&part->redis.outbox, EVBUS_ECLOSED);
+    }
+    if (kept)
+        evb_log(&bus->log, EVBUS_LOG_WARNING,
+                "%lld %s in outbox.file for the next process: Redis had not acknowledged %s when "
+                "the bus ended",
+                kept, evb_plural(kept, "event stays", "events stay"),
+                evb_plural(kept, "it", "them"));
+}
+
 /* CLOSED, whatever is left. On the loop. */
 static void finish(struct evbus *bus)
 {
@@ -98,11 +118,10 @@ static void finish(struct evbus *bus)
                        evb_fail(EVBUS_ECLOSED, "the bus was closed before it had connected"));
     close_features(bus, EVB_CLOSE_FAIL); /* the bus is what they lack, not the link */
     evb_outbox_save_window(&bus->partition->redis.outbox);
-    EVB_PARTITIONS(bus, part) {
+    EVB_PARTITIONS(bus, part)
         if (bus->wants_redis)
             evb_redis_stop(&part->redis);
-        evb_outbox_abandon(&part->redis.outbox, EVBUS_ECLOSED);
-    }
+    abandon_outboxes(bus);
     evb_drops_flush(bus); /* while a queue can still carry the log */
     size_t count;
     evbus_sub **subs = evb_registry_close(&bus->registry, &count);
@@ -142,11 +161,36 @@ static void on_flushed(int result, void *user)
     evb_bus_close_again(bus);
 }
 
-/* With outbox.file, what an unreachable Redis cannot take is left to the next process. */
+static bool is_connecting(const struct evbus *bus)
+{
+    EVB_PARTITIONS(bus, part)
+        if (!part->has_tried)
+            return true;
+    return false;
+}
+
+/* With outbox.file, what an unreachable Redis cannot take is left to the next process. A bus that
+ * began to close before it had connected waits only while it makes progress, and stops before its
+ * timeout: Redis may hang or be full, or the file may hold a long backlog. */
+static bool leaves_rest_in_file(struct evbus *bus)
+{
+    struct evb_first_send *first = &bus->closing.first_send;
+    bool connecting = is_connecting(bus);
+    if (!connecting && atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED)
+        return true;
+    if (!first->until_ms)
+        return false;
+    int64_t now_ms = evb_clock_mono_ms();
+    int64_t progress = evb_metrics_read(&bus->metrics, EVB_COUNT_acked) + !connecting;
+    if (progress != first->progress)
+        first->progress_ms = now_ms;
+    first->progress = progress;
+    return now_ms - first->progress_ms >= first->patience_ms || now_ms >= first->until_ms;
+}
+
 static bool is_flushed(struct evbus *bus)
 {
-    return bus->closing.flushed == bus->closing.flushes ||
-           (bus->spool && atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED);
+    return bus->closing.flushed == bus->closing.flushes || (bus->spool && leaves_rest_in_file(bus));
 }
 
 static bool start_flush(struct evbus *bus)
@@ -432,6 +476,7 @@ int evb_closing_init(struct evbus *bus)
 struct closer { /* one call of evbus_close() or evbus_close_async() */
     struct evb_op op;
     int timeout_ms;
+    int64_t called_ms;      /* monotonic */
     struct evb_timer timer; /* zeroed unless a callback has a timeout */
 };
 
@@ -454,9 +499,25 @@ static void on_closer_timeout(void *user)
     evb_op_end(&closer->op, EVBUS_ETIMEDOUT);
 }
 
+/* The shortest timeout counts. One of 0 only polls, and does not show the caller's limit. */
+static void limit_first_send(struct evbus *bus, const struct closer *closer)
+{
+    struct evb_first_send *first = &bus->closing.first_send;
+    if (!first->until_ms && bus->spool && is_connecting(bus))
+        *first = (struct evb_first_send){CONNECT_MS, INT64_MAX, .progress_ms = closer->called_ms};
+    if (!first->until_ms || closer->timeout_ms <= 0)
+        return;
+    int64_t until_ms = closer->called_ms + closer->timeout_ms - closer->timeout_ms / 4;
+    if (closer->timeout_ms / 2 < first->patience_ms)
+        first->patience_ms = closer->timeout_ms / 2;
+    if (until_ms < first->until_ms)
+        first->until_ms = until_ms;
+}
+
 static void closer_start(struct evb_op *op)
 {
     struct closer *closer = evb_container(op, struct closer, op);
+    limit_first_send(op->bus, closer);
     evb_list_push(&op->bus->closers, &op->node);
     if (atomic_load(&op->bus->state) == EVB_BUS_CLOSED)
         evb_op_end(op, 0);
@@ -484,6 +545,7 @@ static int close_with(struct evbus *bus, int timeout_ms, struct evb_caller *call
         return EVBUS_ENOMEM;
     }
     closer->timeout_ms = timeout_ms;
+    closer->called_ms = evb_clock_mono_ms();
     closer->op.done = fn;
     closer->op.user = user;
     if (caller)
@@ -585,9 +647,7 @@ void evb_bus_teardown(struct evbus *bus)
         sched_yield();
     do { /* what was posted last, and what its ends post */
         evb_loop_run_rest(&bus->loop);
-        EVB_PARTITIONS(bus, part)
-            if (part->redis.loop) /* else opening the bus did not get so far */
-                evb_outbox_abandon(&part->redis.outbox, EVBUS_ECLOSED);
+        abandon_outboxes(bus);
     } while (evb_loop_has_rest(&bus->loop));
     evb_drops_close(bus);
     for (size_t i = 0; i < bus->ended_count; i++)

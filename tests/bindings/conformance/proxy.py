@@ -1,4 +1,4 @@
-"""A proxy between a driver and Redis that turns some commands into temporary errors."""
+"""A proxy between a driver and Redis that delays connections, or turns some commands into temporary errors."""
 
 import socket
 import threading
@@ -23,10 +23,10 @@ def encode(command: List[bytes]) -> bytes:
     return b"*%d\r\n" % len(command) + b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in command)
 
 
-class RefusingProxy:
-    """Listens on `path`. Commands that contain `marker` fail with TRYAGAIN; all others reach the server."""
+class Proxy:
+    """Listens on `path`, and answers after start(). Commands that contain `marker` fail with TRYAGAIN."""
 
-    def __init__(self, path: Path, server: Path, marker: bytes) -> None:
+    def __init__(self, path: Path, server: Path, marker: bytes = b"") -> None:
         self.path = path
         self.refused = 0
         self._server = server
@@ -34,6 +34,8 @@ class RefusingProxy:
         self._listener = socket.socket(socket.AF_UNIX)
         self._listener.bind(str(path))
         self._listener.listen()
+
+    def start(self) -> None:
         threading.Thread(target=self._accept, daemon=True).start()
 
     def close(self) -> None:
@@ -51,7 +53,7 @@ class RefusingProxy:
             threading.Thread(target=self._pass_replies, args=[server, client], daemon=True).start()
             try:
                 while command := read_command(commands):
-                    if any(self._marker in word for word in command):
+                    if self._marker and any(self._marker in word for word in command):
                         self.refused += 1
                         command = REFUSAL
                     server.sendall(encode(command))

@@ -5,7 +5,7 @@ from contextlib import closing
 from typing import Dict, List, Tuple
 
 from harness import Run, same, scenario, until
-from proxy import RefusingProxy
+from proxy import Proxy
 
 KINDS = {
     "group": ("group=crew",),
@@ -25,7 +25,8 @@ def kill_chain_worker(run: Run, step: str) -> None:
     """Kills a worker whose handlers have ended, while Redis accepts all its commands except the follow-ups."""
     peer = run.peer()
     peer.subscribe("out", "out")
-    with closing(RefusingProxy(run.folder / "proxy.sock", run.server.socket, b'"type":"out"')) as proxy:
+    with closing(Proxy(run.folder / "proxy.sock", run.server.socket, b'"type":"out"')) as proxy:
+        proxy.start()
         worker = run.subject(*WORKER, f"redis.path={proxy.path}")
         for kind, options in KINDS.items():
             worker.subscribe(kind, kind, *options)

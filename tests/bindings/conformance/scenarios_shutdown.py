@@ -2,12 +2,16 @@
 
 import os
 import random
+import time
 from collections import Counter
+from contextlib import closing
 from typing import Dict, List, Set
 
 from harness import Driver, Run, numbered, same, scenario, settle
+from proxy import Proxy
 
 RESTARTS = int(os.environ.get("EVB_TEST_RESTARTS", "2"))
+CONNECT_SECONDS = 2  # how long closing waits for the first connection with an outbox file
 WORKER = {"group": ("group=crew", "retries=1000"), "durable": ("durable=d", "from=all")}
 
 
@@ -50,6 +54,26 @@ def close_drains_the_backlog(run: Run) -> None:
     subject.wait_exit()
     same(subject.finished("s"), ["first", *numbered(100)], "handled events")
     same(peer.started("out", 100), numbered(100), "events published during the shutdown")
+
+
+@scenario("close")
+def one_shot_publisher_with_an_outbox_file(run: Run) -> None:
+    """Redis answers only after closing has begun."""
+    settings = (f"outbox.file={run.folder / 'outbox'}", "outbox.bytes=1MiB", "outbox.full=reject")
+    peer = run.peer()
+    peer.subscribe("s", "report")
+    with closing(Proxy(run.folder / "proxy.sock", run.server.socket)) as proxy:
+        subject = run.subject(*settings, f"redis.path={proxy.path}")
+        for id in numbered(3):
+            subject.do("publish", "report", "none", f"id={id}")
+        began = time.monotonic()
+        subject.terminate()
+        settle()
+        proxy.start()
+        subject.wait_exit()
+    if time.monotonic() - began >= CONNECT_SECONDS:  # a slow machine may leave the events to the next process
+        run.peer(*settings)
+    same(peer.started("s", 3), numbered(3), "the events")
 
 
 def restart_worker(run: Run, graceful: bool) -> Dict[str, Counter[str]]:
