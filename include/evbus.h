@@ -201,8 +201,8 @@ evbus *evbus_default(void);
  * EVBUS_ETIMEDOUT: closing continues; call again, or evbus_free(). */
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
-/* Closes the bus immediately if it is not closed, and logs how many events were dropped. Waits for
- * running handlers. */
+/* Closes the bus immediately if it is not closed. Unsent events are dropped and logged, to standard
+ * error if there is no log: call evbus_close() first. Waits only for running handlers. */
 void evbus_free(evbus *bus);
 /* Waits until all events accepted before have their final outcome. EVBUS_EFULL, EVBUS_EDENIED,
  * EVBUS_EREMOTE: some were dropped or refused; the message has their number. */

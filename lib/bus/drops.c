@@ -42,6 +42,10 @@ struct evb_drops {
     struct tally tallies[LINES][2]; /* the second: see is_unexpected() */
 };
 
+#define CLOSE_FIRST                                                                                \
+    "call evbus_close() before freeing the bus and give it enough time (close.timeout at exit), "  \
+    "or set outbox.file"
+
 /* A line is "N events were " + what + detail + remedy. */
 static const struct {
     const char *what, *remedy;
@@ -60,12 +64,9 @@ static const struct {
     [EVB_DROP_DEMOTED] = {"published without history as the server became a replica, and may not "
                           "have reached the new master's subscribers",
                           "failover.window resends such events, with publish.resend=yes"},
-    [EVB_DROP_UNSENT] =
-        {"dropped unsent when the bus ended",
-         "give evbus_close() more time (close.timeout at exit), or set outbox.file"},
+    [EVB_DROP_UNSENT] = {"dropped unsent when the bus ended", CLOSE_FIRST},
     [EVB_DROP_UNCONFIRMED] = {"unconfirmed when the bus ended, and may not have arrived",
-                              "give evbus_close() more time (close.timeout at exit), or set "
-                              "outbox.file"},
+                              CLOSE_FIRST},
     [EVB_DROP_BATCH] = {"dropped with a batch that could not be published", NULL},
     [EVB_DROP_BACKLOG_FULL] = {"dropped from the full backlog",
                                "handle events faster, raise size= and bytes= (queue.size, "
@@ -162,11 +163,10 @@ static bool is_unexpected(const struct evbus *bus, const struct evb_drop *drop)
         return !evb_config_is_set(bus->config, EVB_CFG_CLAIM_AWAY);
     case EVB_DROP_BATCH:
         return bus->account.full != EVB_FULL_OFF;
-    case EVB_DROP_UNSENT:
-    case EVB_DROP_UNCONFIRMED:
-        return atomic_load(&bus->exiting); /* else the program has freed the bus */
     case EVB_DROP_UNREAD:
         return atomic_load(&bus->state) == EVB_BUS_SEALED || atomic_load(&bus->exiting);
+    case EVB_DROP_UNSENT:
+    case EVB_DROP_UNCONFIRMED:
     case EVB_DROP_OUTBOX_AGE:
     case EVB_DROP_REFUSED:
     case EVB_DROP_DEMOTED:
@@ -231,7 +231,8 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
         atomic_store(&tally->others, true);
     }
     bool is_first = atomic_fetch_add(&tally->events, events) == 0;
-    if (is_first && unexpected && evb_bus_is_open(bus) && evb_log_is_unchosen(&bus->log) &&
+    bool is_ending = atomic_load(&bus->flights.closing); /* its drops are logged together */
+    if (is_first && unexpected && !is_ending && evb_log_is_unchosen(&bus->log) &&
         !atomic_exchange(&drops->has_written, true))
         log_tally(drops, line_of(drop), true); /* a short program may exit before the loop runs */
     if (is_first && !atomic_exchange(&drops->posted, true))

@@ -34,17 +34,17 @@ static void overflow_queue(evbus *bus, const char *options)
     evbus_queue_free(queue);
 }
 
-static void publish_in_an_outage(evbus *bus, bool with_report)
+static void publish_in_an_outage(evbus *bus, const char *steps)
 {
     struct wait wait = wait_for(SOON);
     while (evbus_stat(bus, "connect_errors") == 0 && wait_more(&wait))
         continue;
     for (int i = 0; i < 11; i++) {
         evbus_event *event = evbus_event_new("t");
-        if (with_report)
+        if (strstr(steps, "report") && (i > 0 || !strstr(steps, "report-ten")))
             evbus_publish_report(bus, event, 0, on_report, NULL);
         else
-            evbus_publish_event(bus, event, 0);
+            evbus_publish_event(bus, event, strstr(steps, "batch") ? EVBUS_BATCH : 0);
         evbus_event_unref(event);
     }
 }
@@ -66,7 +66,7 @@ static int run_program(const char *steps)
     if (strstr(steps, "queue"))
         overflow_queue(bus, strstr(steps, "size="));
     else
-        publish_in_an_outage(bus, strstr(steps, "report"));
+        publish_in_an_outage(bus, steps);
     if (strstr(steps, "abort"))
         _exit(0);
     if (!strstr(steps, "exit"))
@@ -113,9 +113,15 @@ static const struct {
     {"outbox exit", NULL, "11 events were dropped unsent when the bus ended (Redis: "},
     {"queue size=10", NULL, "1 event was dropped from the full backlog of the queue for t"},
     {"abort queue size=10", NULL, "1 event was dropped from the full backlog"},
-    {"outbox", "EVBUS_OUTBOX_EVENTS=10",
+    {"outbox report-ten", "EVBUS_OUTBOX_EVENTS=10",
      "1 event was dropped because the outbox was full (Redis: "},
-    {"outbox", NULL, NULL},         /* an outage, and freeing */
+    {"outbox", NULL, "11 events were dropped unsent when the bus ended (Redis: "},
+    {"outbox", NULL, "call evbus_close() before freeing the bus"},
+    {"outbox batch", NULL, "11 events were dropped"},
+    {"outbox report", NULL, NULL},
+    {"own-log outbox", NULL, NULL},
+    {"outbox", "EVBUS_LOG_STDERR=no", NULL},
+    {"abort outbox", NULL, NULL},   /* an outage */
     {"queue size=100", NULL, NULL}, /* unsubscribing */
     {"queue size=10 full=drop-oldest", NULL, NULL},
     {"queue size=10", "EVBUS_QUEUE_FULL=drop-newest", NULL},
