@@ -68,7 +68,7 @@ struct evb_item *evb_dating_correct(struct evb_item *item)
         return item;
     if (item->event->exchange)
         item = correct_deadline(part, item);
-    else if (evb_dating_has_due_time(item->event) && !item->due_ms)
+    else if (evb_publish_has_due_time(item->event) && !item->due_ms)
         item = correct_due_time(part, item);
     if (!item->report) {
         evbus_event_unref(item->event);

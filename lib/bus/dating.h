@@ -3,13 +3,6 @@
 #define EVB_DATING_H
 #include "bus/bus.h"
 
-/* Whether an event that is published immediately has a due time, which may not have passed on the
- * server's clock. Its item then needs `event` even without a report. Any thread. */
-static inline bool evb_dating_has_due_time(const evbus_event *event)
-{
-    return event->schedule == EVB_SCHEDULE_LATER && event->has_time && !event->exchange;
-}
-
 /* For an unsent item with `event`: returns it, or frees it and returns a corrected one that has its
  * place in its list. Does nothing while the clock is unknown. Loop only, like the next function. */
 struct evb_item *evb_dating_correct(struct evb_item *item);

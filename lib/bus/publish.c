@@ -22,7 +22,6 @@
 #include "base/json.h"
 #include "base/pool.h"
 #include "bus/backpressure.h"
-#include "bus/dating.h"
 #include "bus/deliver.h"
 #include "bus/feature.h"
 #include "config/config.h"
@@ -290,7 +289,7 @@ static void take_job(struct evb_job *job)
     struct evb_item *item = evb_container(job, struct evb_item, job);
     struct evb_account *account = item->outbox->account;
     if (item->event)
-        item = evb_dating_correct(item);
+        item = item->outbox->correct_times(item);
     evb_outbox_take(item->outbox, item);
     yield_if_full(account);
 }
@@ -501,7 +500,7 @@ static int post(struct evbus *bus, evbus_event *event, bool local, int flags,
     item->silent = count_silent(publish);
     item->report = publish->report;
     item->user = publish->user;
-    bool may_be_early = evb_dating_has_due_time(event) && !publish->later && bus->keeps_history;
+    bool may_be_early = evb_publish_has_due_time(event) && !publish->later && bus->keeps_history;
     item->event = publish->report || may_be_early ? evbus_event_ref(event) : NULL;
     set_times(bus, item, event, publish);
     item->outcome = publish->route == EVB_ROUTE_REPORT ? EVBUS_LOCAL_DONE : EVBUS_EVICTED;

@@ -50,6 +50,13 @@ struct evb_publish {
     int bits;      /* EVBUS_SENT_REDIS, EVBUS_SENT_OUTBOX or 0 */
 };
 
+/* Whether the event has an absolute due time. Its item then needs `event` even if it is published
+ * immediately, because that time may not have passed on the server's clock (dating.h). */
+static inline bool evb_publish_has_due_time(const evbus_event *event)
+{
+    return event->schedule == EVB_SCHEDULE_LATER && event->has_time && !event->exchange;
+}
+
 /* Checks size and JSON; `serialised`: the data will leave the process. 0, EVBUS_ETOOBIG or
  * EVBUS_EINVAL. */
 int evb_publish_check_data(const struct evbus *bus, const evbus_event *event, bool serialised);

@@ -65,6 +65,8 @@ struct evb_outbox {
     /* Called when Redis has stored a scheduled event. `due_ms` is on the server's clock or on the
      * boot clock. May be NULL. */
     void (*scheduled)(struct evb_outbox *outbox, int64_t due_ms, bool on_boot_clock);
+    /* For a new item with `event`: returns it, or a replacement that suits the server's clock. */
+    struct evb_item *(*correct_times)(struct evb_item *item);
 
     /* any thread */
     struct evb_tail tail;
