@@ -35,11 +35,10 @@ async function closeBus(bus, answers, subscriptions, timeout) {
   for (const subscription of kept) subscription.close();
   const inTime = await isDoneBy(Promise.all(kept.map(({ closed }) => closed)), end);
 
+  // The shortest timeout limits the library's wait for a first connection, and the last its wait for handlers.
+  answers.ask('evbus_queue_close_bus', [Math.min(Math.ceil(timeout), LONGEST)], () => {}).catch(() => {});
   // The deadline is applied here: the library would stop waiting for handlers a second before it.
   const closed = answers.ask('evbus_queue_close_bus', [LONGEST], () => {});
-  // Without handlers the library can know the timeout, which limits its wait for a first connection.
-  const ms = Math.min(Math.ceil(timeout), LONGEST);
-  if (subscriptions.size === 0) answers.ask('evbus_queue_close_bus', [ms], () => {}).catch(() => {});
   setImmediate(() => subscriptions.forEach((subscription) => subscription.closeIfUnused()));
   const ends = [...subscriptions].map(({ closed }) => closed);
   if (inTime && (await isDoneBy(Promise.all([closed, ...ends]), end))) return;
