@@ -11,6 +11,7 @@
 #include "base/wait.h"
 #include "bus/backpressure.h"
 #include "bus/close.h"
+#include "bus/dating.h"
 #include "bus/deliver.h"
 #include "bus/drops.h"
 #include "bus/feature.h"
@@ -78,8 +79,10 @@ static void on_link_up(struct evb_partition *part)
 {
     struct evbus *bus = part->bus;
     int64_t away_us = part->gap_from_us;
-    if (!part->was_ready)
+    if (!part->was_ready) {
         evb_receipts_begin(&part->receipts, part->redis.stream.facts.last);
+        evb_dating_correct_outbox(part);
+    }
     evb_recover_ready(part);
     EVB_FEATURES(link_up, feature)
         feature->link_up(part, away_us);
@@ -397,6 +400,7 @@ static int open_redis(struct evb_partition *part)
     set.sentinel_variable = evb_config_shared_variable(bus->config, EVB_CFG_SENTINEL_HOSTS);
     struct evb_outbox *outbox = &part->redis.outbox;
     outbox->scheduled = on_scheduled;
+    outbox->correct_times = evb_dating_correct;
     outbox->max_age_ms = number(bus, EVB_CFG_OUTBOX_AGE);
     outbox->may_resend = number(bus, EVB_CFG_PUBLISH_RESEND);
     outbox->bundles = number(bus, EVB_CFG_PUBLISH_COALESCE);
