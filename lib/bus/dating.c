@@ -15,8 +15,16 @@ static struct evb_item *encode_copy(const struct evb_partition *part, const stru
     return evb_item_encode_copy(item, part->prefix_length, part->bus->sharded, form);
 }
 
+/* A copy with the same id keeps its position among the cancellations. */
 static struct evb_item *replace(struct evb_item *item, struct evb_item *copy)
 {
+    bool is_taken = !evb_list_empty(&item->node);
+    if (is_taken && evb_id_index_covers(item)) {
+        evb_list_insert(&item->by_id, &copy->by_id);
+        evb_list_remove(&item->by_id);
+    } else if (is_taken && evb_id_index_covers(copy)) {
+        evb_id_index_add(&item->outbox->by_id, copy);
+    }
     evb_list_init(&copy->node);
     evb_list_insert(&item->node, &copy->node);
     evb_list_remove(&item->node);
