@@ -291,6 +291,23 @@ START_TEST(a_due_time_before_connecting_waits_for_the_servers_clock)
 }
 END_TEST
 
+START_TEST(a_due_time_before_connecting_can_be_cancelled)
+{
+    begin(STEP_S);
+    evbus *bus = open_unconnected(_i);
+    evbus_event *event = evbus_event_new("t.n");
+    ck_assert_int_eq(evbus_event_set_id(event, "early"), 0);
+    ck_assert_int_eq(evbus_event_set_due_us(event, now_wall_us() + DELAY_MS * INT64_C(1000)), 0);
+    ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
+    evbus_event_unref(event);
+    server_continue(server);
+    expect_connected(bus, SOON);
+    ck_assert_int_eq(evbus_cancel(bus, "t.n", "early", suite_patience(SOON)), 1);
+    expect_accounts(bus);
+    end(bus);
+}
+END_TEST
+
 static int reply_to_request(evbus_sub *sub, evbus_event *request, void *bus)
 {
     (void)sub;
@@ -426,6 +443,7 @@ int main(int argc, char **argv)
     add_loop(suite, "resend", a_resent_event_is_delivered_once, 1);
     add_loop(suite, "due_time", a_due_time_waits_for_the_servers_clock, 1);
     add_loop(suite, "first_due_time", a_due_time_before_connecting_waits_for_the_servers_clock, 3);
+    add_loop(suite, "first_cancel", a_due_time_before_connecting_can_be_cancelled, 3);
     add_loop(suite, "first_request", a_request_before_connecting_gets_the_servers_deadline, 3);
     add_loop(suite, "local_request", a_local_request_does_not_wait_for_the_servers_clock, 1);
     add_loop(suite, "retries", a_step_back_does_not_hold_up_retries, 1);
