@@ -8,11 +8,19 @@ static bool is_exempt(const struct evb_flow *flow)
            (flow->runs_offline && atomic_load(flow->all->mode) == EVBUS_MODE_DEGRADED);
 }
 
-/* `pending` can exceed `reserved`: its follow-ups may be in the outbox of another bus. */
+/* Beyond half of the outbox, a subscription may hold as much as is left of the third quarter. It may
+ * be the one that drains a full Redis, with its follow-ups behind refused ones. */
+static bool has_its_share(int64_t pending, int64_t reserved)
+{
+    int64_t half = EVB_WHOLE_OUTBOX / 2;
+    /* `pending` can exceed `reserved`: its follow-ups may be in the outbox of another bus. */
+    return pending >= half || (reserved >= half && pending >= half + half / 2 - reserved);
+}
+
 static bool has_room(const struct evb_flow *flow, int64_t pending, int running)
 {
-    int64_t expected = atomic_load(&flow->expected), half = EVB_WHOLE_OUTBOX / 2;
-    if (pending > 0 && (pending >= half || atomic_load(flow->all->reserved) >= half))
+    int64_t expected = atomic_load(&flow->expected);
+    if (pending > 0 && has_its_share(pending, atomic_load(flow->all->reserved)))
         return false;
     return expected == 0 || running < (EVB_WHOLE_OUTBOX - pending) / expected;
 }

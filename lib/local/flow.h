@@ -1,6 +1,6 @@
 /*
  * flow.h - flow control for a subscription whose events are inputs (event/event_input.h). It starts
- * no event while its follow-ups wait in an outbox that follow-ups have half filled. A subscription
+ * no event while it has a large part of an outbox that follow-ups have half filled. A subscription
  * without waiting follow-ups is never blocked, so the last stage of a chain always drains.
  *
  * Amounts are shares of an outbox, so that one number covers both its limits. Any thread; no lock.
