@@ -80,8 +80,9 @@ struct evb_item {
     bool kept;      /* that call was to store it in the history */
     bool refused;   /* a call with it was refused: it is not coalesced again */
     bool overdraws; /* its last call could exceed maxmemory (append_overdraft.lua) */
-    bool pushed;    /* it may too, because a follow-up of its type must not overtake it */
+    bool pushed;    /* it may too, because a follow-up cannot overtake it */
     bool yields;    /* that call found no allowance left for it: others are tried first */
+    bool leads;     /* it has yielded, so it starts a call: it must not get those refused too */
     bool again;     /* acknowledged and reported, then lost in a failover */
     bool maybe_old; /* so late that receivers may mistake it for a duplicate */
 

@@ -153,8 +153,8 @@ uint64_t evb_outbox_told(const struct evb_outbox *outbox, const struct evb_item 
 
 /* ---- outbox_overtake.c: a full Redis ---- */
 
-/* Moves awaited follow-ups ahead of the other queued events, keeping the order of each channel and
- * subscription. Not with an outbox file, which records the numbers. No reply may be pending. */
+/* Moves follow-ups ahead of the other queued events, keeping the order of each channel. The events
+ * that they cannot overtake may exceed maxmemory too. No reply may be pending. */
 void evb_outbox_overtake(struct evb_outbox *outbox);
 
 /* ---- outbox_rewind.c: resending ---- */

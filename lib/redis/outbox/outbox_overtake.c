@@ -1,11 +1,11 @@
 /* outbox_overtake.c - at maxmemory, moves the follow-ups that inputs wait for ahead of the events
- * that Redis refuses. Loop only. */
+ * that Redis refuses. Events that they cannot overtake are stored with them. Loop only. */
 #include "base/map.h"
 #include "event/event_input.h"
 #include "redis/outbox/outbox.h"
 
 /* The channels of the items that stay behind, and the subscriptions whose follow-ups they are. Each
- * of these keeps its order. */
+ * channel keeps its order. So does each subscription, unless that would stop another one. */
 struct blocked {
     struct evb_map channels, subs;
     bool failed; /* no memory */
@@ -13,10 +13,11 @@ struct blocked {
 
 static bool may_overtake(const struct blocked *blocked, const struct evb_item *item)
 {
-    return (evb_item_is_awaited(item) || item->pushed) && !item->yields &&
-           !evb_map_get(&blocked->channels, item->channel.ptr, item->channel.length) &&
-           !(item->input &&
-             evb_map_get(&blocked->subs, (const char *)&item->input->sub, sizeof(void *)));
+    if (item->yields || evb_map_get(&blocked->channels, item->channel.ptr, item->channel.length))
+        return false;
+    return item->pushed ||
+           (item->input &&
+            !evb_map_get(&blocked->subs, (const char *)&item->input->sub, sizeof(void *)));
 }
 
 static void add(struct blocked *blocked, struct evb_map *map, const char *key, size_t length)
@@ -32,44 +33,47 @@ static void block(struct blocked *blocked, const struct evb_item *item)
         add(blocked, &blocked->subs, (const char *)&item->input->sub, sizeof(void *));
 }
 
-/* Such an event may be resent with its number, which must then precede all higher ones. */
-static bool keeps_number(const struct evb_item *item)
+/* The outbox file records the numbers. And an event that may be resent with its number must precede
+ * all higher ones. */
+static bool keeps_number(const struct evb_outbox *outbox, const struct evb_item *item)
 {
-    return item->state == EVB_ITEM_QUEUED ? item->sent != EVB_ITEM_UNSENT : item->scripted;
+    return outbox->spool ||
+           (item->state == EVB_ITEM_QUEUED ? item->sent != EVB_ITEM_UNSENT : item->scripted);
 }
 
-/* Finds the items that may move: after `*before`, up to the result. NULL: none is awaited. */
-static struct evb_node *find_range(struct evb_outbox *outbox, struct evb_node **before)
+/* `next` is the next follow-up on the item's channel. */
+static bool is_pushed_by(const struct evb_item *item, const struct evb_item *next)
 {
+    return next->pushed || !item->input || item->input->sub != next->input->sub;
+}
+
+/* Marks the events that a follow-up cannot overtake; without memory, the follow-up waits. Finds the
+ * items that may move: after `*before`, up to the result. NULL: none of them is a follow-up. */
+static struct evb_node *push_predecessors(struct evb_outbox *outbox, struct evb_node **before)
+{
+    struct evb_node *node = outbox->items.prev, *start = outbox->passed[EVB_FIND_OWED];
     struct evb_node *last = NULL;
-    *before = outbox->passed[EVB_FIND_OWED];
-    EVB_OUTBOX_EACH(outbox, EVB_FIND_OWED, node) {
-        const struct evb_item *item = evb_item_of(node);
-        if (keeps_number(item)) {
-            *before = node;
-            last = NULL;
-        } else if (evb_item_is_awaited(item)) {
-            last = node;
-        }
-    }
-    return last;
-}
-
-/* Marks the events that precede a follow-up on its channel. Without memory, the follow-up waits. */
-static void push_predecessors(struct evb_node *before, struct evb_node *last)
-{
     struct evb_map channels;
     evb_map_init(&channels);
-    for (struct evb_node *node = last; node != before; node = node->prev) {
+    for (; node != start && !keeps_number(outbox, evb_item_of(node)); node = node->prev) {
         struct evb_item *item = evb_item_of(node);
         if (item->state != EVB_ITEM_QUEUED)
             continue;
-        if (evb_map_get(&channels, item->channel.ptr, item->channel.length))
-            item->pushed = true;
-        else if (evb_item_is_awaited(item))
+        const struct evb_item *next =
+            evb_map_get(&channels, item->channel.ptr, item->channel.length);
+        item->pushed |= next && is_pushed_by(item, next);
+        if (item->input) {
             (void)evb_map_put(&channels, item->channel.ptr, item->channel.length, item);
+            last = last ? last : node;
+        }
     }
     evb_map_fini(&channels, NULL);
+    *before = node;
+    for (bool is_followed = last != NULL; node != start; node = node->prev) {
+        evb_item_of(node)->pushed |= is_followed;
+        is_followed |= evb_item_of(node)->input != NULL;
+    }
+    return last;
 }
 
 /* Numbers must rise in the order of writing. Redis has never accepted these. */
@@ -82,13 +86,12 @@ static void clear_numbers(struct evb_outbox *outbox, struct evb_node *before)
 
 void evb_outbox_overtake(struct evb_outbox *outbox)
 {
-    struct evb_node *before, *last = outbox->spool ? NULL : find_range(outbox, &before);
+    struct evb_node *before, *last = push_predecessors(outbox, &before);
     if (!last)
         return;
     struct blocked blocked = {.failed = false};
     struct evb_node *end = last->next, *first_blocked = NULL;
     bool moved = false;
-    push_predecessors(before, last);
     evb_map_init(&blocked.channels);
     evb_map_init(&blocked.subs);
     for (struct evb_node *node = before->next, *next; node != end && !blocked.failed; node = next) {

@@ -226,6 +226,7 @@ void evb_answer_refused(struct evb_outbox *outbox, const char *error)
 {
     struct evb_item *item = oldest(outbox);
     size_t count = item ? item->call : 0;
+    bool may_yield = error && item && item->overdraws;
     outbox->answered_count++;
     if (error) {
         snprintf(outbox->refusal, sizeof outbox->refusal, "history refused: %s", error);
@@ -233,7 +234,9 @@ void evb_answer_refused(struct evb_outbox *outbox, const char *error)
         outbox->is_redis_full |= evb_error_is(error, EVB_ERROR_OOM);
     }
     for (size_t i = 0; i < count && (item = oldest(outbox)); i++) {
-        item->yields = error && item->overdraws && ends_with_channel(error, item);
+        item->yields = may_yield && ends_with_channel(error, item);
+        item->leads |= item->yields;
+        may_yield &= !item->yields; /* the later events of its channel stay behind it */
         item->refused = true;
         put_off(outbox, item);
     }

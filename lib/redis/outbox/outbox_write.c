@@ -208,7 +208,8 @@ static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[
     const struct evb_item *last = items[count - 1];
     uint64_t seq = item->seq ? item->seq : outbox->seq + 1;
     if (by_script(outbox, item) != last->scripted || seq != evb_item_last_seq(last) + 1 ||
-        !evb_outbox_speaks_for(outbox, item) || overdraws(outbox, item) != last->overdraws)
+        !evb_outbox_speaks_for(outbox, item) || overdraws(outbox, item) != last->overdraws ||
+        item->leads)
         return false;
     if (outbox->bundles && last->refused && !item->refused)
         return false; /* a new bundle could get the call refused again */

@@ -2,7 +2,7 @@
  * test_outbox_rewind.c - an outbox and its file against a simulated server that refuses commands,
  * loses replies and rolls back, while the publisher restarts. In the end the server's history has
  * every event that went by the script, once and in publishing order; if the server is sometimes
- * full, in the order of each channel and subscription. EVB_TEST_SEED=<n> repeats one run.
+ * full, in the order of each channel. EVB_TEST_SEED=<n> repeats one run.
  */
 #include "base/clock.h"
 #include "config/config.h"
@@ -113,10 +113,12 @@ static bool is_stored(int id)
     return false;
 }
 
+/* True if its channel has a later follow-up, other than of its own subscription. */
 static bool precedes_follow_up(int id)
 {
     for (int later = id + 1; later < (int)EVB_COUNT(run.event); later++)
-        if (run.event[later].input && run.event[later].channel == run.event[id].channel)
+        if (run.event[later].input && run.event[later].input != run.event[id].input &&
+            run.event[later].channel == run.event[id].channel)
             return true;
     return false;
 }
@@ -129,7 +131,8 @@ static void check_order(int id)
         const struct event *before = &run.event[run.history[i]];
         if (run.history[i] < id)
             continue;
-        MUST(before->input ? before->input != event->input : precedes_follow_up(run.history[i]));
+        MUST((before->input && before->input != event->input) ||
+             precedes_follow_up(run.history[i]));
         MUST(before->channel != event->channel);
         overtakes++;
     }
