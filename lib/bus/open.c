@@ -347,6 +347,7 @@ static struct evb_stream_settings stream_settings(const struct evb_partition *pa
         .max_events = share(part, EVB_CFG_HISTORY_MAX_EVENTS),
         .max_bytes = share(part, EVB_CFG_HISTORY_MAX_BYTES),
         .dedup_ms = number(bus, EVB_CFG_PUBLISH_DEDUP),
+        .allowance_bytes = number(bus, EVB_CFG_OUTBOX_BYTES),
         .role = (int)number(bus, EVB_CFG_BUS_ROLE),
         .ttl_given = evb_config_is_set(bus->config, EVB_CFG_HISTORY_TTL),
         .events_given = evb_config_is_set(bus->config, EVB_CFG_HISTORY_MAX_EVENTS),

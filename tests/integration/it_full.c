@@ -13,6 +13,7 @@ enum { EVENTS = 400, PADDING = 6000 };
 #define HISTORY "evbus:history:{0}"
 
 static struct recorder seen;
+static const char *outbox_bytes;
 
 /* A heartbeat behind many pending commands has no fence, and the next one follows only after the
  * timeout, which must therefore be well below SOON. */
@@ -23,7 +24,8 @@ static evbus *open_with(const char *key, const char *value)
     evbus_set_log(NULL, EVBUS_LOG_INFO, on_log, NULL);
     return server_bus(server, "redis.username", "app", "redis.password", "secret",
                       "redis.ping.interval", "100ms", "redis.ping.timeout", timeout,
-                      "reconnect.backoff", "10ms", "group.retry.delay", "1ms", key, value, NULL);
+                      "reconnect.backoff", "10ms", "group.retry.delay", "1ms", "outbox.bytes",
+                      outbox_bytes, key, value, NULL);
 }
 
 /* Redis 6.2 has no permissions for the subcommands of the manual's ACL. */
@@ -34,6 +36,7 @@ static void start(void)
         set_user("app", "on >secret allkeys resetchannels &evbus:* +@all");
     set_user("app", "&evbus:events:job.*");
     recorder_init(&seen);
+    outbox_bytes = "64MiB";
 }
 
 static void stop(void)
@@ -551,6 +554,16 @@ static void start_chain(int jobs, const char *coalesce)
     expect_connected(bus, SOON);
 }
 
+static void start_chain_with_file(int jobs)
+{
+    char path[200];
+    snprintf(path, sizeof path, "%s/outbox", server->folder);
+    register_consumer("job.a", "group=g");
+    publish_backlog("job.a", jobs, 0);
+    bus = open_with("outbox.file", path);
+    expect_connected(bus, SOON);
+}
+
 static void publish_refused(const char *type)
 {
     ck_assert_int_gt(publish_numbered(bus, type, 0, EVENTS + 1), 0);
@@ -604,19 +617,20 @@ START_TEST(follow_ups_push_earlier_events_of_their_type)
 }
 END_TEST
 
-/* The jobs do not wait for these, but flow control does. */
+/* The jobs do not wait for these, but flow control does. Round 1: they cannot overtake an ordinary
+ * event, which is stored with them. A later one waits. */
 START_TEST(follow_ups_in_the_outbox_file_pass)
 {
     static struct stage stage = {"step.b", 0};
-    char path[200];
-    snprintf(path, sizeof path, "%s/outbox", server->folder);
-    register_consumer("job.a", "group=g");
-    publish_backlog("job.a", 10, 0);
-    bus = open_with("outbox.file", path);
-    expect_connected(bus, SOON);
+    start_chain_with_file(10);
     set_maxmemory(1);
+    if (_i)
+        publish_refused("other");
     bus_subscribe(bus, "job.a", "group=g", publish_next, &stage);
-    expect_stat(bus, "acked", 10, SOON);
+    expect_stat(bus, "acked", 10 + _i, SOON);
+    publish_refused("other");
+    expect_heartbeats(3);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 20 + _i);
 }
 END_TEST
 
@@ -628,11 +642,12 @@ static const struct {
  * which wait for it. */
 START_TEST(growing_chain_waits_for_its_next_stage)
 {
-    enum { JOBS = 24, BYTES = 512 * 1024, ALLOWED = (8 << 20) / BYTES };
+    enum { JOBS = 24, BYTES = 512 * 1024, ALLOWED = (10 << 20) / BYTES };
     static struct stage first = {"step.b", BYTES}, second = {"last.c", 0};
     set_user("app", "&evbus:events:step.*");
     register_consumer(second_stages[_i].pattern, second_stages[_i].options);
     register_consumer("last.c", "group=g");
+    outbox_bytes = "10MiB";
     start_chain(JOBS, "no");
     set_maxmemory(1);
     bus_subscribe(bus, "job.a", "group=g", publish_next, &first);
@@ -642,6 +657,75 @@ START_TEST(growing_chain_waits_for_its_next_stage)
     expect_integer(JOBS_OF("last.c"), JOBS);
     expect_integer(JOBS_OF("job.a"), 0);
     ck_assert_int_eq(stream_expect_sound(server, NULL).last, 3 * JOBS);
+}
+END_TEST
+
+static int publish_next_and_note(evbus_sub *sub, evbus_event *event, void *user)
+{
+    static struct stage note = {"last.c", 0};
+    int rc = publish_next(sub, event, user);
+    return rc < 0 ? rc : publish_next(sub, event, &note);
+}
+
+/* The first stage's output exceeds its allowance and the outbox together, and is small enough to
+ * share a call with the second's. Bit 0: both stages also publish one type. Bit 1: outbox.file. */
+START_TEST(refused_stage_does_not_stop_the_next)
+{
+    enum { JOBS = 400, BYTES = 32 * 1024 };
+    static struct stage first = {"step.b", BYTES}, second = {"last.c", 0};
+    int notes = _i & 1;
+    register_consumer("step.b", "group=g");
+    register_consumer("last.c", "group=g");
+    outbox_bytes = "4MiB";
+    if (_i & 2)
+        start_chain_with_file(JOBS);
+    else
+        start_chain(JOBS, "no");
+    set_maxmemory(1);
+    bus_subscribe(bus, "job.a", "group=g", notes ? publish_next_and_note : publish_next, &first);
+    expect_logged("allowance of the group g");
+    expect_last_error("job.a starts no events");
+    bus_subscribe(bus, "step.b", "group=g", publish_next, &second);
+    expect_integer(JOBS_OF("last.c"), (1 + notes) * JOBS);
+    expect_integer(JOBS_OF("job.a"), 0);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, (3 + notes) * JOBS);
+    set_maxmemory(0);
+    expect_history("step.b", JOBS);
+}
+END_TEST
+
+enum { PAGES = 127, PAGE_BYTES = 256 * 1024 }; /* the last 64 take 16 MiB */
+
+static int crawl(evbus_sub *sub, evbus_event *event, void *user)
+{
+    int first = 2 * (int)event_number(event), rc = 0;
+    for (int n = first; n <= first + 1 && n <= PAGES && rc >= 0; n++) {
+        evbus_event *page = event_numbered("job.a", 0, n, PAGE_BYTES);
+        rc = evbus_publish_event(bus, page, 0);
+        evbus_event_unref(page);
+    }
+    return rc < 0 ? rc : recorder_handle(sub, event, user);
+}
+
+static const struct {
+    const char *pattern, *options, *key, *value;
+} crawlers[] = {
+    {"job.a", "group=g", "outbox.full", "reject"},
+    {"job.a", "group=g", "publish.coalesce", "yes"},
+    {"job.*", "group=g key=type", "publish.wait", "60s"},
+};
+
+START_TEST(group_that_feeds_itself_drains)
+{
+    register_consumer(crawlers[_i].pattern, crawlers[_i].options);
+    publish_backlog("job.a", 1, 0);
+    outbox_bytes = "20MiB";
+    bus = open_with(crawlers[_i].key, crawlers[_i].value);
+    expect_connected(bus, SOON);
+    set_maxmemory(1);
+    bus_subscribe(bus, crawlers[_i].pattern, crawlers[_i].options, crawl, &seen);
+    expect_received(PAGES);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, PAGES);
 }
 END_TEST
 
@@ -671,9 +755,16 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_loop_test(tests, follow_ups_pass_and_ordinary_events_wait, 0, 4);
     tcase_add_test(tests, follow_ups_push_earlier_events_of_their_type);
-    tcase_add_test(tests, follow_ups_in_the_outbox_file_pass);
+    tcase_add_loop_test(tests, follow_ups_in_the_outbox_file_pass, 0, 2);
     tcase_add_loop_test(tests, growing_chain_waits_for_its_next_stage, 0,
                         (int)EVB_COUNT(second_stages));
+
+    tests = tcase_create("draining");
+    suite_add_tcase(suite, tests);
+    suite_set_timeout(tests, 60);
+    tcase_add_checked_fixture(tests, start, stop);
+    tcase_add_loop_test(tests, refused_stage_does_not_stop_the_next, 0, 4);
+    tcase_add_loop_test(tests, group_that_feeds_itself_drains, 0, (int)EVB_COUNT(crawlers));
 
     tests = tcase_create("blocked_key");
     suite_add_tcase(suite, tests);

@@ -306,7 +306,7 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
         add_tags(stream, &call, items[i]);
     }
     if (items[0]->overdraws)
-        EVB_WORDS(&call.tags, "1 awaited");
+        evb_words_printf(&call.tags, "1 awaited %" PRId64, stream->set.allowance_bytes);
     if (call.tags.count)
         EVB_WORDS(&call.tags, EVB_NUMBER((int64_t)call.messages));
     send_call(stream, link, &call, items, count);

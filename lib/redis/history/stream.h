@@ -36,6 +36,7 @@ struct evb_stream_settings {       /* borrowed texts live as long as the shard *
     int64_t ttl_ms, max_events, max_bytes;
     int64_t lease_ms;                          /* lease.ttl, which pages must not endanger */
     int64_t dedup_ms;                          /* publish.dedup */
+    int64_t allowance_bytes;                   /* outbox.bytes: see append_overdraft.lua */
     int role;                                  /* EVB_ROLE_* */
     bool ttl_given, events_given, bytes_given; /* false: that limit is only the default */
 };

@@ -9,6 +9,7 @@ enum { MIB = 1 << 20, GROUP_MIB = 8, HISTORY_MIB = 64, CHECKED_EVERY = 16 };
 
 static char large[MIB + 1];
 static const char *history_bytes;
+static int outbox_mib;
 static int number;
 
 static void set_full(bool full)
@@ -22,6 +23,7 @@ static void start(void)
     setup();
     memset(large, 'x', MIB);
     history_bytes = "268435456";
+    outbox_mib = 1;
     number = 0;
     ck_assert_int_eq(server_command(server, "HSET g %s 1 a one=1 b two=1", ""), 3);
     set_full(true);
@@ -32,8 +34,8 @@ static bool accepts(const char *channel, const char *body, const char *tag)
 {
     char first[12];
     snprintf(first, sizeof first, "%d", ++number);
-    run(EVB_SCRIPT_APPEND, "7", "s", "t", "m", "l", "g", GROUP_A, GROUP_B, "0", first, "0", "60000",
-        "1000", history_bytes, channel, body, tag, "1", NULL);
+    run(EVB_SCRIPT_APPEND, "8", "s", "t", "m", "l", "g", GROUP_A, GROUP_B, "g:two:a", "0", first,
+        "0", "60000", "1000", history_bytes, channel, body, tag, "1", NULL);
     ck_assert_msg(*story == '{' || evb_error_is(story + 1, EVB_ERROR_OOM), "%s", story);
     return *story == '{';
 }
@@ -41,8 +43,10 @@ static bool accepts(const char *channel, const char *body, const char *tag)
 /* Returns how many of `most` large follow-ups pass. */
 static int fill(const char *channel, int most)
 {
+    char tag[32];
     int count = 0;
-    while (count < most && accepts(channel, large, "1 awaited"))
+    snprintf(tag, sizeof tag, "1 awaited %d", outbox_mib * MIB);
+    while (count < most && accepts(channel, large, tag))
         count++;
     return count;
 }
@@ -78,6 +82,28 @@ START_TEST(each_group_has_its_own_allowance)
 }
 END_TEST
 
+START_TEST(allowance_is_the_size_of_the_outbox)
+{
+    outbox_mib = 12;
+    ck_assert_int_eq(fill("a", 20), outbox_mib);
+    ck_assert_int_eq(fill("b", 20), outbox_mib);
+}
+END_TEST
+
+/* One of them then catches up, which leaves more for the other. */
+START_TEST(groups_of_a_channel_share_the_allowance)
+{
+    outbox_mib = 20;
+    set_full(false);
+    ck_assert_int_eq(server_command(server, "HSET g a %s", "one=1 two=1"), 0);
+    set_full(true);
+    ck_assert_int_eq(fill("a", 30), 10);
+    ck_assert_int_eq(server_command(server, "XTRIM " GROUP_A " MAXLEN 0"), 10);
+    ck_assert_int_eq(fill("a", 30), 5);
+    ck_assert_ptr_nonnull(strstr(story, "allowance of the group two: "));
+}
+END_TEST
+
 START_TEST(settled_jobs_are_refunded)
 {
     ck_assert_int_eq(fill("a", 20), GROUP_MIB);
@@ -109,6 +135,15 @@ START_TEST(growing_history_has_an_allowance)
 }
 END_TEST
 
+/* As when each follow-up replaces an acknowledged job. */
+START_TEST(history_is_charged_at_most_the_excess)
+{
+    ck_assert_int_eq(fill("c", 2 * HISTORY_MIB), HISTORY_MIB);
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory %d", HISTORY_MIB * MIB / 2), 0);
+    ck_assert_int_eq(fill("c", 4), 4);
+}
+END_TEST
+
 START_TEST(history_at_its_limit_needs_no_allowance)
 {
     history_bytes = "4194304";
@@ -128,9 +163,12 @@ int main(int argc, char **argv)
     tcase_add_test(tests, only_awaited_follow_ups_pass);
     tcase_add_test(tests, repeated_call_stores_nothing);
     tcase_add_test(tests, each_group_has_its_own_allowance);
+    tcase_add_test(tests, allowance_is_the_size_of_the_outbox);
+    tcase_add_test(tests, groups_of_a_channel_share_the_allowance);
     tcase_add_test(tests, settled_jobs_are_refunded);
     tcase_add_test(tests, free_memory_renews_the_allowance);
     tcase_add_test(tests, growing_history_has_an_allowance);
+    tcase_add_test(tests, history_is_charged_at_most_the_excess);
     tcase_add_test(tests, history_at_its_limit_needs_no_allowance);
     return suite_run(suite, argc, argv);
 }

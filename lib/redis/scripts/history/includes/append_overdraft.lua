@@ -1,17 +1,21 @@
 -- The part of append.lua that lets follow-ups exceed maxmemory while their inputs wait for them: acknowledging those
 -- inputs may be the only way to free memory.
 --
--- Each key that grows has its own allowance, so a stage of a chain that has used up its group's does not stop the next
--- stage, which drains that group. Entries that leave a key are refunded at the average charge. The state's field
--- `overdraft` lasts until there is free memory (append_save.lua). Its first line is `cut` (append_memory.lua), and each
--- further line is "bytes entries length key": what is charged, and the key's length after the last charge.
+-- The allowance is the size of the publisher's outbox. The groups that receive a channel share one, but each may always
+-- grow by GROUP_BYTES. Other channels do not count, so a stage of a chain that has used up its allowance does not stop
+-- the next stage, which drains those groups. The history has its own, of at least HISTORY_BYTES.
+--
+-- Entries that leave a key are refunded at the average charge. The state's field `overdraft` lasts until there is free
+-- memory (append_save.lua). Its first line is `cut` (append_memory.lua), and each further line is
+-- "bytes entries length key": what is charged, and the key's length after the last charge.
 --
 -- overdraw(): after allow_oom(). Charges the call and returns nil, or returns the error if an allowance is used up.
 --
 --@reads ARGV, KEYS, cut, done, first, groups, messages, state, stream, tags
 
 --@include includes/permitted.lua
-local HISTORY_BYTES, OTHER_BYTES, EVENT_OVERHEAD = 67108864, 8388608, 256
+local HISTORY_BYTES, GROUP_BYTES, EVENT_OVERHEAD = 67108864, 8388608, 256
+local allowance = tonumber(tags[1].awaited) or 0
 
 local function read_accounts()
   local accounts, text = {}, redis.call('HGET', state, 'overdraft') or ''
@@ -58,26 +62,57 @@ local function targets_of(channel, tag)
   return targets
 end
 
+-- The history often grows only by what acknowledged jobs have freed, which the charges do not show.
+local function limit_to_excess(account)
+  local info = is_permitted('INFO', 'memory') and redis.pcall('INFO', 'memory')
+  if type(info) ~= 'string' then return end
+  local used, limit = string.match(info, '\nused_memory:(%d+)'), string.match(info, '\nmaxmemory:(%d+)')
+  if used and limit then account.bytes = math.max(0, math.min(account.bytes, used - limit)) end
+end
+
+-- Sets the target's `account`, whose `before` is the charge before this call.
+local function open_account(accounts, target)
+  local name = string.gsub(target.stream or target.set, '\n', '')
+  local account = accounts[name] or {bytes = 0, entries = 0, length = 0}
+  accounts[name], target.account = account, account
+  if account.before then return end
+  refund(account, length_of(target) or account.length)
+  if target.stream == stream and account.bytes >= math.max(allowance, HISTORY_BYTES) then limit_to_excess(account) end
+  account.before = account.bytes
+end
+
+-- Returns the title of a target that may not grow, or nil.
+local function find_exhausted(targets)
+  local shared, largest = 0, nil
+  for _, target in ipairs(targets) do
+    local bytes = target.account.before
+    if target.stream ~= stream then
+      shared = shared + bytes
+      if not largest or bytes > largest.account.before then largest = target end
+    elseif bytes >= math.max(allowance, HISTORY_BYTES) then
+      return target.title
+    end
+  end
+  return largest and largest.account.before >= GROUP_BYTES and shared >= allowance and largest.title or nil
+end
+
 local function overdraw()
-  local accounts, is_checked, number = read_accounts(), {}, first - 1
+  local accounts, number = read_accounts(), first - 1
   for i = 1, messages do
     local channel, tag = ARGV[5 + 2 * i], tags[i] or {}
     local events = tag.coalesced or 1
     number = number + events
-    for _, target in ipairs(number > done and targets_of(channel, tag) or {}) do
-      local name, is_history = string.gsub(target.stream or target.set, '\n', ''), target.stream == stream
-      local account = accounts[name] or {bytes = 0, entries = 0, length = 0}
-      if not is_checked[name] then
-        refund(account, length_of(target) or account.length)
-        if account.bytes >= (is_history and HISTORY_BYTES or OTHER_BYTES) then
-          return redis.error_reply('OOM Redis is at maxmemory, and follow-ups have used up the allowance of ' ..
-              target.title .. ': raise maxmemory or run the consumers of ' .. channel)
-        end
-      end
-      local entries = is_history and 1 or events
+    local targets = number > done and targets_of(channel, tag) or {}
+    for _, target in ipairs(targets) do
+      open_account(accounts, target)
+      local account, entries = target.account, target.stream == stream and 1 or events
       account.bytes = account.bytes + #ARGV[6 + 2 * i] + EVENT_OVERHEAD * entries
       account.entries, account.length = account.entries + entries, account.length + entries
-      accounts[name], is_checked[name] = account, true
+    end
+    local exhausted = find_exhausted(targets)
+    if exhausted then
+      return redis.error_reply('OOM Redis is at maxmemory, and follow-ups have used up the allowance of ' ..
+          exhausted .. ': raise maxmemory or run the consumers of ' .. channel)
     end
   end
   save_accounts(accounts)

@@ -14,7 +14,7 @@
 --
 -- Two tags of the first message apply to the whole call:
 --
---   awaited              inputs wait for these follow-ups, which may exceed maxmemory (append_overdraft.lua)
+--   awaited BYTES        inputs wait for these events, which may exceed maxmemory by BYTES (append_overdraft.lua)
 --   released             they are scheduled events that have become due
 --
 -- read_tags() returns a table, the number of events, and whether any is to be stored. The table has the tags of
