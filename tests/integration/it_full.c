@@ -694,6 +694,26 @@ START_TEST(refused_stage_does_not_stop_the_next)
 }
 END_TEST
 
+/* Each job waits for the follow-up of the one before. One job for each retry of the refused event
+ * would take 100 seconds. */
+START_TEST(follow_ups_do_not_wait_for_the_retry_of_a_refused_event)
+{
+    enum { JOBS = 1000 };
+    static struct stage stage = {"step.b", 0};
+    register_consumer("job.*", "group=g key=type");
+    publish_backlog("job.a", JOBS, 0);
+    bus = open_with(NULL, NULL);
+    expect_connected(bus, SOON);
+    set_maxmemory(1);
+    publish_refused("other");
+    bus_subscribe(bus, "job.*", "group=g key=type", publish_next, &stage);
+    expect_stat(bus, "acked", JOBS, SOON);
+    ck_assert_int_eq(stream_expect_sound(server, NULL).last, 2 * JOBS);
+    set_maxmemory(0);
+    expect_stat(bus, "acked", JOBS + 1, SOON);
+}
+END_TEST
+
 enum { PAGES = 127, PAGE_BYTES = 256 * 1024 }; /* the last 64 take 16 MiB */
 
 static int crawl(evbus_sub *sub, evbus_event *event, void *user)
@@ -764,6 +784,7 @@ int main(int argc, char **argv)
     suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, start, stop);
     tcase_add_loop_test(tests, refused_stage_does_not_stop_the_next, 0, 4);
+    tcase_add_test(tests, follow_ups_do_not_wait_for_the_retry_of_a_refused_event);
     tcase_add_loop_test(tests, group_that_feeds_itself_drains, 0, (int)EVB_COUNT(crawlers));
 
     tests = tcase_create("blocked_key");

@@ -379,6 +379,7 @@ void evb_outbox_take(struct evb_outbox *outbox, struct evb_item *item)
         return;
     }
     evb_outbox_count_taken(outbox, item, 1);
+    outbox->has_new_follow_up |= evb_item_is_awaited(item);
     outbox->with_ttl += item->expires_ms != INT64_MAX;
     note_end(outbox, evb_outbox_end_ms(outbox, item));
     if (atomic_load_explicit(&outbox->window.events, memory_order_relaxed))

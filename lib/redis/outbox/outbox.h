@@ -85,6 +85,8 @@ struct evb_outbox {
     size_t pattern_groups;           /* any of them may get the events of a call */
     bool hold;                       /* a script call is in flight that no other may follow */
     bool is_redis_full;              /* calls go one at a time, and follow-ups overdraw */
+    bool paused;                     /* the pause after a refusal has not ended */
+    bool has_new_follow_up;          /* an awaited one was taken since evb_outbox_overtake() */
     bool answering;                  /* the events of one reply are being finished */
     int64_t freed_events;            /* their room, not yet returned to the account */
     size_t freed_bytes;
@@ -159,7 +161,8 @@ void evb_outbox_overtake(struct evb_outbox *outbox);
 
 /* ---- outbox_rewind.c: resending ---- */
 
-/* Queues the refused events again. No reply may be pending. */
+/* Queues the refused events again. No reply may be pending. While the outbox is `paused` at
+ * maxmemory, this only lets new follow-ups overtake them. */
 void evb_outbox_retry(struct evb_outbox *outbox);
 /* Queues all unacknowledged events again. Without `may_resend`, events that Redis may have end as
  * UNKNOWN. */

@@ -87,6 +87,7 @@ static void clear_numbers(struct evb_outbox *outbox, struct evb_node *before)
 void evb_outbox_overtake(struct evb_outbox *outbox)
 {
     struct evb_node *before, *last = push_predecessors(outbox, &before);
+    outbox->has_new_follow_up = false;
     if (!last)
         return;
     struct blocked blocked = {.failed = false};
@@ -101,7 +102,7 @@ void evb_outbox_overtake(struct evb_outbox *outbox)
             continue;
         if (!may_overtake(&blocked, item)) {
             block(&blocked, item);
-            item->yields = false;
+            item->yields &= outbox->paused; /* it is tried again when the pause ends */
             first_blocked = first_blocked ? first_blocked : node;
         } else if (first_blocked) {
             evb_list_remove(node);

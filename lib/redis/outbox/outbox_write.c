@@ -258,6 +258,11 @@ static bool gathers(const struct evb_outbox *outbox, size_t most)
     return true;
 }
 
+static bool sits_out_pause(const struct evb_outbox *outbox, const struct evb_item *item)
+{
+    return outbox->paused && outbox->is_redis_full && (!overdraws(outbox, item) || item->yields);
+}
+
 /* A full Redis would refuse every call behind a refused one, so those are not sent in vain. */
 static bool call_waits(const struct evb_outbox *outbox, size_t most)
 {
@@ -291,6 +296,8 @@ size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size
     if (outbox->refused)
         return 0; /* refused events go first, after their pause */
     while (events < most && takes_more(outbox, items, count) && (item = peek(outbox))) {
+        if (sits_out_pause(outbox, item))
+            break;
         if (count == 0
                 ? !may_speak(outbox, item) || (by_script(outbox, item) && call_waits(outbox, most))
                 : !joins(outbox, items, count, item))

@@ -892,7 +892,10 @@ static void on_timer(void *user)
 static void retry(void *user)
 {
     struct evb_redis *redis = user;
-    evb_outbox_retry(&redis->outbox);
+    redis->outbox.paused = false;
+    if (evb_outbox_settled(
+            &redis->outbox)) /* else the last reply starts another pause, if needed */
+        evb_outbox_retry(&redis->outbox);
 }
 
 static void allow_wait(void *user)

@@ -127,6 +127,16 @@ static size_t next_command(struct evb_redis *redis, struct evb_item *items[EVB_C
     return evb_outbox_next(&redis->outbox, items, EVB_CALL_EVENTS);
 }
 
+/* Otherwise each key of an ordered group would handle one job in each pause. */
+static void let_follow_ups_pass(struct evb_redis *redis)
+{
+    struct evb_outbox *outbox = &redis->outbox;
+    outbox->paused = redis->pause.at_ms != 0;
+    if (outbox->paused && outbox->is_redis_full && outbox->has_new_follow_up &&
+        evb_outbox_settled(outbox))
+        evb_outbox_retry(outbox);
+}
+
 /* True: something was written. */
 static bool pump(struct evb_redis *redis)
 {
@@ -141,6 +151,7 @@ static bool pump(struct evb_redis *redis)
     redis->outbox.hold = redis->stream.awaited;
     if (redis->outbox.is_redis_full && !atomic_load(&redis->stream.full))
         redis->outbox.is_redis_full = false;
+    let_follow_ups_pass(redis);
     do {
         if (link->stage != EVB_LINK_UP || evb_redis_state(redis) != EVB_REDIS_READY)
             return false;

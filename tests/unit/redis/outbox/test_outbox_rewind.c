@@ -368,7 +368,8 @@ static void answer(void)
 
 static void retry(void)
 {
-    if (outbox.refused && evb_outbox_settled(&outbox))
+    outbox.paused = run.full && dice(2);
+    if ((outbox.refused || outbox.paused) && evb_outbox_settled(&outbox))
         evb_outbox_retry(&outbox);
 }
 
