@@ -8,8 +8,8 @@ static bool is_exempt(const struct evb_flow *flow)
            (flow->runs_offline && atomic_load(flow->all->mode) == EVBUS_MODE_DEGRADED);
 }
 
-/* Beyond half of the outbox, a subscription may hold as much as is left of the third quarter. It may
- * be the one that drains a full Redis, with its follow-ups behind refused ones. */
+/* Beyond half of the outbox, a subscription may hold as much as is left of the third quarter. It
+ * may be the one that drains a full Redis, with its follow-ups behind refused ones. */
 static bool has_its_share(int64_t pending, int64_t reserved)
 {
     int64_t half = EVB_WHOLE_OUTBOX / 2;
