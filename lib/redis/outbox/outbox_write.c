@@ -210,7 +210,8 @@ static bool joins(const struct evb_outbox *outbox, struct evb_item *const items[
     const struct evb_item *last = items[count - 1];
     uint64_t seq = item->seq ? item->seq : outbox->seq + 1;
     if (by_script(outbox, item) != last->scripted || seq != evb_item_last_seq(last) + 1 ||
-        !evb_outbox_speaks_for(outbox, item) || overdraws(outbox, item) != last->overdraws)
+        !evb_outbox_speaks_for(outbox, item) || overdraws(outbox, item) != last->overdraws ||
+        item->leads)
         return false;
     if (outbox->bundles && last->refused && !item->refused)
         return false; /* a new bundle could get the call refused again */
@@ -259,6 +260,11 @@ static bool gathers(const struct evb_outbox *outbox, size_t most)
     return true;
 }
 
+static bool sits_out_pause(const struct evb_outbox *outbox, const struct evb_item *item)
+{
+    return outbox->paused && outbox->is_redis_full && (!overdraws(outbox, item) || item->yields);
+}
+
 /* A full Redis would refuse every call behind a refused one, so those are not sent in vain. */
 static bool call_waits(const struct evb_outbox *outbox, size_t most)
 {
@@ -292,6 +298,8 @@ size_t evb_outbox_next(struct evb_outbox *outbox, struct evb_item *items[], size
     if (outbox->refused)
         return 0; /* refused events go first, after their pause */
     while (events < most && takes_more(outbox, items, count) && (item = peek(outbox))) {
+        if (sits_out_pause(outbox, item))
+            break;
         if (count == 0
                 ? !may_speak(outbox, item) || (by_script(outbox, item) && call_waits(outbox, most))
                 : !joins(outbox, items, count, item))
