@@ -6,6 +6,7 @@
  */
 #include "base/clock.h"
 #include "config/config.h"
+#include "fixtures/outbox_states.h"
 #include "harness/check.h"
 #include "harness/suite.h"
 #include "local/follow_up.h"
@@ -216,6 +217,7 @@ static void follow(struct evb_item *item, struct event *event, int sub)
     atomic_store(&inputs[sub].refs, 2 * STEPS);
     item->input = event->input = &inputs[sub];
     item->awaited = true;
+    atomic_fetch_add(&account.follow_ups, 1);
     evb_input_add(item->input, 0, true);
 }
 
@@ -308,6 +310,7 @@ static void connect_step(void)
 static void write_some(void)
 {
     struct evb_item *items[CALL];
+    check_account(&account);
     if (!run.connected) {
         connect_step();
         return;
