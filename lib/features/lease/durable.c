@@ -14,6 +14,7 @@
 #include "features/lease/hand_over.h"
 #include "features/lease/name_lease.h"
 #include "features/replay/replay.h"
+#include "features/replay/replay_final.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -226,7 +227,7 @@ static bool is_ready(const struct evb_durable *durable)
 static void leave(struct evb_durable *durable)
 {
     bool last_word = (holds(durable) || durable->asked > 0) && is_ready(durable);
-    if (durable->leaving)
+    if (durable->leaving || (last_word && !evb_replay_finish(durable->sub)))
         return;
     if (last_word)
         ask(durable, true);
@@ -380,12 +381,14 @@ static bool close_all(struct evbus *bus, enum evb_close_phase phase)
 {
     EVB_LIST_EACH(durables_of(bus), node) {
         struct evb_durable *durable = evb_container(node, struct evb_durable, node);
-        if (phase == EVB_CLOSE_SETTLE)
+        if (phase == EVB_CLOSE_CALLS)
+            evb_hand_over_limit_queue(durable->sub);
+        else if (phase == EVB_CLOSE_SETTLE)
             leave(durable);
         else if (phase == EVB_CLOSE_DROP)
             let_go(durable);
     }
-    return phase != EVB_CLOSE_SETTLE || have_left(bus);
+    return phase != EVB_CLOSE_SETTLE || evb_list_empty(durables_of(bus));
 }
 
 static void hand_over(struct evbus *bus)

@@ -1,35 +1,53 @@
 /* hand_over.c - see hand_over.h. */
 #include "features/lease/hand_over.h"
 #include "base/clock.h"
+#include "event/seen.h"
 #include "features/claim/claim_event.h"
 #include "features/replay/replay_state.h"
 
 enum { GRACE_MS = 3000 };
+enum { RESERVE_PARTS = 20 }; /* one part of the timeout is for the steps after the handlers */
 
 /* A backlog that has grown beyond its initial size is worked off for a few seconds, or up to that
  * size if this is more. */
 static bool has_done_its_share(struct evb_replay *replay)
 {
     const struct evbus *bus = replay->sub->keeper;
-    return atomic_fetch_add(&replay->started_closing, 1) >= replay->size &&
+    return replay->size_most > replay->size &&
+           atomic_fetch_add(&replay->started_closing, 1) >= replay->size &&
            evb_clock_mono_ms() - atomic_load(&bus->closing_since_ms) >= GRACE_MS;
+}
+
+/* From half of the timeout of closing on: whether the backlog cannot be finished in time. The rate
+ * is measured from the first quarter on. */
+static bool is_out_of_time(struct evb_replay *replay)
+{
+    const struct evbus *bus = replay->sub->keeper;
+    int64_t timeout_ms = atomic_load(&bus->close_timeout_ms), now_ms = evb_clock_mono_ms();
+    int64_t used_ms = now_ms - atomic_load(&bus->close_called_ms);
+    if (timeout_ms <= 0 || used_ms < timeout_ms / 4)
+        return false;
+    int64_t needed_ms = evb_progress_estimate_ms(&replay->progress, now_ms);
+    return used_ms >= timeout_ms / 2 &&
+           needed_ms > timeout_ms - timeout_ms / RESERVE_PARTS - used_ms;
+}
+
+static bool must_stop(struct evb_replay *replay)
+{
+    return has_done_its_share(replay) || is_out_of_time(replay);
 }
 
 bool evb_hand_over_admits(evbus_sub *sub, const evbus_event *event)
 {
     struct evb_replay *replay = evb_replay_of(sub);
-    if (!sub->extra->explicit && replay->size_most == replay->size)
-        return true;
-    bool stops =
-        !evb_bus_is_open(sub->keeper) && (sub->extra->explicit || has_done_its_share(replay));
+    bool stops = !evb_bus_is_open(sub->keeper) && (sub->extra->explicit || must_stop(replay));
     return evb_progress_admit(&replay->progress, evb_seen_key(event), stops);
 }
 
 static bool leaves_unclaimed(evbus_sub *sub, uint64_t key)
 {
     struct evb_replay *replay = evb_replay_of(sub);
-    return replay->size_most > replay->size && has_done_its_share(replay) &&
-           !evb_progress_admit(&replay->progress, key, true);
+    return must_stop(replay) && !evb_progress_admit(&replay->progress, key, true);
 }
 
 void evb_hand_over_limit_claims(evbus_sub *sub)
@@ -39,10 +57,23 @@ void evb_hand_over_limit_claims(evbus_sub *sub)
         claims->leaves = leaves_unclaimed;
 }
 
+static bool stays_in_redis(evbus_event *event, void *progress)
+{
+    return !evb_progress_admit(progress, evb_seen_key(event), true);
+}
+
+void evb_hand_over_limit_queue(evbus_sub *sub)
+{
+    struct evb_replay *replay = evb_replay_of(sub);
+    if (sub->deliver == EVB_DELIVER_QUEUE && !replay->withdrawn && is_out_of_time(replay))
+        replay->withdrawn = (size_t)evb_sub_withdraw(sub, stays_in_redis, &replay->progress);
+}
+
 static bool has_events(evbus_sub *sub)
 {
+    struct evb_replay *replay = evb_replay_of(sub);
     if (sub->deliver == EVB_DELIVER_QUEUE)
-        return !evb_position_is_none(evb_progress_first_pending(&evb_replay_of(sub)->progress));
+        return evb_progress_count_pending(&replay->progress) > replay->withdrawn;
     pthread_mutex_lock(&sub->lock);
     bool any =
         evb_sub_fill(sub).events > 0 || sub->scheduled || (sub->lanes && sub->lanes->helpers > 0);

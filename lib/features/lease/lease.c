@@ -9,6 +9,7 @@
 #include "bus/interest.h"
 #include "bus/recover.h"
 #include "features/lease/name_lease.h"
+#include "features/replay/replay_final.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
@@ -134,9 +135,18 @@ static void lease_let_go(struct evb_lease *lease)
         evb_bus_close_again(bus);
 }
 
+/* False: a member is still working out its final checkpoint. */
+static bool finish_members(struct evb_lease *lease)
+{
+    bool all = true;
+    EVB_LIST_EACH(&lease->members, node)
+        all = evb_replay_finish(evb_container(node, struct evb_lease_member, node)->sub) && all;
+    return all;
+}
+
 static void lease_leave(struct evb_lease *lease)
 {
-    if (lease->leaving)
+    if (lease->leaving || (lease->holds && evb_lease_is_ready(lease) && !finish_members(lease)))
         return;
     atomic_store(&lease->until_us, 0);
     atomic_store(&lease->last_holder, false);
@@ -191,7 +201,7 @@ static bool drop_ended(struct evb_lease *lease)
     char text[EVB_LEASE_PLACE_ROOM];
     EVB_LIST_EACH(&lease->members, node) {
         struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
-        if (!evb_sub_is_settled(member->sub))
+        if (!evb_sub_is_settled(member->sub) || !evb_replay_finish(member->sub))
             continue;
         if (lease->state == EVB_LEASE_LEADS && evb_lease_is_ready(lease) && member->leads &&
             member->place(member, text, sizeof text))

@@ -152,6 +152,7 @@ static struct pending *add_pending(struct evb_progress *progress, const evbus_ev
 
 static void remove_pending(struct evb_progress *progress, struct pending *event)
 {
+    progress->placed_count -= event->placed;
     evb_list_remove(&event->node);
     evb_map_unlink(&progress->pending, &event->slot);
     evb_free(event);
@@ -159,6 +160,7 @@ static void remove_pending(struct evb_progress *progress, struct pending *event)
 
 static void set_placed(struct evb_progress *progress, struct pending *event, bool placed)
 {
+    progress->placed_count = progress->placed_count - event->placed + placed;
     event->placed = placed;
     evb_list_remove(&event->node);
     evb_list_push(placed ? &progress->placed : &progress->unplaced, &event->node);
@@ -357,6 +359,17 @@ void evb_progress_skip(struct evb_progress *progress, struct evb_position at)
     pthread_mutex_unlock(&progress->lock);
 }
 
+void evb_progress_skip_live(struct evb_progress *progress, const evbus_event *event)
+{
+    if (!progress->checkpoints || !evb_progress_is_live(progress) || event->repeat ||
+        !evb_progress_is_plausible(progress, event))
+        return;
+    pthread_mutex_lock(&progress->lock);
+    if (evb_position_compare(event->position, progress->frontier) > 0)
+        progress->frontier = event->position;
+    pthread_mutex_unlock(&progress->lock);
+}
+
 void evb_progress_join(struct evb_progress *progress, struct evb_position end)
 {
     struct evb_position at = newest(&progress->cursor); /* perhaps that of a live event */
@@ -509,6 +522,13 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
     return EVB_TAKEN;
 }
 
+void evb_progress_set_oldest(struct evb_progress *progress, struct evb_position oldest)
+{
+    pthread_mutex_lock(&progress->lock);
+    progress->oldest = oldest;
+    pthread_mutex_unlock(&progress->lock);
+}
+
 bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closing)
 {
     pthread_mutex_lock(&progress->lock);
@@ -516,7 +536,8 @@ bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closin
     bool is_newest =
         event && event->placed && evb_position_compare(event->at, progress->admitted) > 0;
     progress->closing = progress->closing || closing;
-    bool may = !is_newest || !progress->closing;
+    bool may =
+        !is_newest || !progress->closing || evb_position_compare(event->at, progress->oldest) < 0;
     if (is_newest && may)
         progress->admitted = event->at;
     pthread_mutex_unlock(&progress->lock);
@@ -577,6 +598,38 @@ bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position 
     progress->moved = false;
     pthread_mutex_unlock(&progress->lock);
     return true;
+}
+
+void evb_progress_advance(struct evb_progress *progress, struct evb_position at)
+{
+    struct evb_node *placed = &progress->placed;
+    pthread_mutex_lock(&progress->lock);
+    struct evb_position *checkpoint =
+        evb_list_empty(placed) ? &progress->frontier : &pending_of(placed->next)->before;
+    if (evb_position_compare(at, *checkpoint) > 0)
+        *checkpoint = at;
+    pthread_mutex_unlock(&progress->lock);
+}
+
+size_t evb_progress_count_pending(struct evb_progress *progress)
+{
+    pthread_mutex_lock(&progress->lock);
+    size_t count = progress->placed_count;
+    pthread_mutex_unlock(&progress->lock);
+    return count;
+}
+
+int64_t evb_progress_estimate_ms(struct evb_progress *progress, int64_t now_ms)
+{
+    pthread_mutex_lock(&progress->lock);
+    if (!progress->sampled_ms || progress->placed_count > progress->sampled_count) {
+        progress->sampled_ms = now_ms;
+        progress->sampled_count = progress->placed_count;
+    }
+    int64_t left = (int64_t)progress->placed_count, done = (int64_t)progress->sampled_count - left;
+    int64_t ms = done > 0 ? left * (now_ms - progress->sampled_ms) / done : INT64_MAX;
+    pthread_mutex_unlock(&progress->lock);
+    return ms;
 }
 
 struct evb_position evb_progress_first_pending(struct evb_progress *progress)

@@ -93,8 +93,12 @@ struct evb_progress {
     struct evb_node unplaced;     /* pending events without a position */
     struct evb_position frontier; /* events up to here are delivered or skipped */
     struct evb_position admitted; /* of the newest event that evb_progress_admit() has accepted */
-    bool closing;                 /* evb_progress_admit() was called with `closing` */
-    bool moved;                   /* a completion has moved the checkpoint since it was read */
+    struct evb_position oldest;   /* the history has trimmed the events before this position */
+    size_t placed_count;          /* the length of `placed` */
+    size_t sampled_count; /* what it was when evb_progress_estimate_ms() was first called, */
+    int64_t sampled_ms;   /* and when that was; 0: never */
+    bool closing;         /* evb_progress_admit() was called with `closing` */
+    bool moved;           /* a completion has moved the checkpoint since it was read */
 };
 
 /* `state` is PAUSED with checkpoints, SEEKING for from=, and otherwise LIVE. Any thread. */
@@ -163,9 +167,13 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
                                   bool (*deliver)(evbus_event *event, void *user), void *user);
 /* The entry that was read at this position is not for the subscription. */
 void evb_progress_skip(struct evb_progress *progress, struct evb_position at);
-/* Whether the event with this evb_seen_key() may start. After a call with `closing`,
- * the backlog stays in Redis, except for events before one that has started: the next process would
- * repeat that one. Any thread. */
+/* The same for a live event. */
+void evb_progress_skip_live(struct evb_progress *progress, const evbus_event *event);
+/* The history has no event before this position any more. */
+void evb_progress_set_oldest(struct evb_progress *progress, struct evb_position oldest);
+/* Whether the event with this evb_seen_key() may start. After a call with `closing`, the backlog
+ * stays in Redis. The exceptions are events that the history lacks, and events before one that has
+ * started, because the next process would repeat that one. Any thread. */
 bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closing);
 /* The handler for the event with this evb_seen_key() is about to run. False: it must not, because
  * the event was recalled or has begun already. Any thread. */
@@ -181,6 +189,13 @@ bool evb_progress_complete(struct evb_progress *progress, uint64_t key);
 bool evb_progress_has_checkpoint(const struct evb_progress *progress);
 /* False: there is none to save now, and the one in Redis must stay. */
 bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position *at);
+/* No event between the checkpoint and `at` is for the subscription. */
+void evb_progress_advance(struct evb_progress *progress, struct evb_position at);
+/* The number of pending events that have a position. Any thread. */
+size_t evb_progress_count_pending(struct evb_progress *progress);
+/* The time that they need, at the rate at which their number has fallen since the first call.
+ * INT64_MAX: it has not fallen. Any thread. */
+int64_t evb_progress_estimate_ms(struct evb_progress *progress, int64_t now_ms);
 /* The position of the first pending event; 0-0: there is none. Any thread. */
 struct evb_position evb_progress_first_pending(struct evb_progress *progress);
 bool evb_progress_is_unsaved(struct evb_progress *progress);

@@ -12,6 +12,7 @@
 #include "bus/metrics_text.h"
 #include "bus/receive.h"
 #include "features/dropped/drop_gap.h"
+#include "features/replay/replay_final.h"
 #include "features/replay/replay_resumable.h"
 #include "local/follow_up.h"
 #include <stdlib.h>
@@ -31,6 +32,7 @@ static struct evb_replay *replay_in(const evbus_sub *sub, const struct evb_parti
 static void let_go(struct evb_replay *replay)
 {
     evb_reader_stop(&replay->reader);
+    evb_final_read_stop(replay);
     if (replay->bookmark || replay->awaits_time)
         evb_redis_forget(&replay->part->redis, &replay->job);
     if (replay->latest)
@@ -97,9 +99,11 @@ static void update_horizon(struct evb_replay *replay)
 static enum evb_taken offer(struct evb_replay *replay, evbus_event *event, unsigned how,
                             struct evb_thread *thread)
 {
-    if (!evb_sub_wants(replay->sub, how))
-        return EVB_TAKEN;
     update_horizon(replay);
+    if (!evb_sub_wants(replay->sub, how)) {
+        evb_progress_skip_live(&replay->progress, event);
+        return EVB_TAKEN;
+    }
     if (!evb_progress_is_plausible(&replay->progress, event)) {
         if (!replay->doubted_ms || evb_position_compare(event->position, replay->doubted) < 0) {
             replay->doubted = event->position;
@@ -461,14 +465,23 @@ static void look(struct evbus *bus)
         if (works && progress->state != EVB_PROGRESS_LIVE)
             advance(replay);
         if (progress->checkpoints
-                ? evb_sub_is_settled(replay->sub)
+                ? evb_sub_is_settled(replay->sub) && !evb_final_read_is_running(replay)
                 : evb_replay_is_over(replay) || progress->state == EVB_PROGRESS_LIVE)
             let_go(replay);
     }
 }
 
+static void note_retention(struct evb_replay *replay)
+{
+    const struct evb_stream_facts *facts = evb_replay_facts(replay);
+    struct evb_position now = {(uint64_t)facts->server_ms, 0};
+    evb_progress_set_oldest(&replay->progress, facts->length > 0 ? facts->first : now);
+}
+
 static void on_heartbeat(struct evbus *bus)
 {
+    EVB_LIST_EACH(evb_replays_of(bus), node)
+        note_retention(evb_container(node, struct evb_replay, node));
     look(bus);
     evb_resumable_heartbeat(bus);
 }
@@ -483,6 +496,7 @@ static void on_link_down(struct evb_partition *part)
         if (atomic_load(&replay->sub->extra->replaying) & evb_partition_bit(part) &&
             replay->progress.cursor.known)
             evb_replay_recovery(replay)->had_backlog = true;
+        evb_final_read_stop(replay);
         evb_progress_disconnect(&replay->progress);
         evb_replay_set_replaying(replay, true);
     }
@@ -792,6 +806,7 @@ static void detach(evbus_sub *sub)
     EVB_REPLAY_EACH(sub, replay) {
         evb_progress_fini(&replay->progress);
         evb_last_free(replay->latest);
+        evb_final_read_free(replay->final);
     }
     if (evb_replay_of(sub))
         evb_free(evb_replay_of(sub)->bookmark);

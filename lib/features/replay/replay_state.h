@@ -10,6 +10,7 @@
 #include "features/replay/replay_last.h"
 #include "redis/shard/access.h"
 
+struct evb_final_read;
 struct evb_replay_holder;
 
 struct evb_replay {
@@ -32,9 +33,11 @@ struct evb_replay {
     int64_t evicted_ms; /* which had reached at least this server time */
     struct evb_progress progress;
     struct evb_reader reader;
+    struct evb_final_read *final; /* owned; NULL: it has not begun */
     int64_t size, size_most; /* fixed after init: the backlog's limit, and how far it may grow */
     int64_t unstarted;       /* the backlog's length when the page size was last adapted */
     _Atomic int64_t started_closing; /* any thread: events started since the bus began to close */
+    size_t withdrawn;                /* events that the closing bus has removed from its queue */
     /* Shared by the subscription's replays, and owned by the first. NULL: not resumable. */
     struct evb_bookmark *bookmark;
     struct evb_last *latest;     /* owned; fixed after init; NULL: not from=last */
