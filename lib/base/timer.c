@@ -171,3 +171,12 @@ void evb_backoff_reset(struct evb_backoff *backoff)
     backoff->attempts = backoff->doublings = 0;
     backoff->works_ms = 0;
 }
+
+int64_t evb_backoff_retry_ms(int64_t first_ms, int attempt)
+{
+    enum { LONGEST_MS = 3600000 };
+    int64_t ms = first_ms;
+    for (int i = 1; i < attempt && ms > 0 && ms < LONGEST_MS; i++)
+        ms *= 2;
+    return ms < LONGEST_MS ? ms : LONGEST_MS;
+}

@@ -50,4 +50,7 @@ int64_t evb_backoff_next_ms(struct evb_backoff *backoff); /* random in [0, min(m
 void evb_backoff_works(struct evb_backoff *backoff);      /* records a success; idempotent */
 void evb_backoff_reset(struct evb_backoff *backoff);      /* returns to the initial state */
 
+/* The delay after a failed attempt, counted from 1: it doubles each time, up to an hour. */
+int64_t evb_backoff_retry_ms(int64_t first_ms, int attempt);
+
 #endif

@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { LONGEST_DELAY_MS = 3600000, DEAD_AGAIN_MS = 5000 };
+enum { DEAD_AGAIN_MS = 5000 };
 /* What a retry needs besides its delay: requeue.lua, promote.lua, the read and the reply. */
 enum { RETRY_ROUND_TRIPS = 4, RETRY_SLACK_MS = 20 };
 
@@ -275,18 +275,10 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
 
 /* ---- answers ---- */
 
-static int64_t backoff_of(const struct evb_group *group, const struct evb_hold *hold)
-{
-    int64_t delay_ms = group->all->delay_ms;
-    for (int i = 1; i < hold->base.attempt && delay_ms < LONGEST_DELAY_MS; i++)
-        delay_ms *= 2;
-    return delay_ms < LONGEST_DELAY_MS ? delay_ms : LONGEST_DELAY_MS;
-}
-
 static void plan_retry(const struct evb_group *group, struct evb_hold *hold,
                        const evbus_event *event)
 {
-    hold->backoff_ms = backoff_of(group, hold);
+    hold->backoff_ms = evb_backoff_retry_ms(group->all->delay_ms, hold->base.attempt);
     if (!evb_event_is_request(event) || event->exchange->deadline_ms == INT64_MAX)
         return;
     int64_t transit_ms = RETRY_ROUND_TRIPS * evb_redis_round_trip_us(group->all->redis) / 1000;
