@@ -28,6 +28,8 @@
     X(UNSUBSCRIBED, dropped)                                                                       \
     X(UNHANDLED, dropped)                                                                          \
     X(UNREAD, dropped)                                                                             \
+    X(STILL_FAILING, failed)                                                                       \
+    X(SKIPPED, failed)                                                                             \
     X(JOB_RETRIED, failed)                                                                         \
     X(HANDLER_FAILED, failed)
 

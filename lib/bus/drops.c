@@ -84,11 +84,15 @@ static const struct {
                             "from queues until it has"},
     [EVB_DROP_UNREAD] = {"dropped from the unfinished replay",
                          "wait for the events before closing, or use durable= to resume later"},
+    [EVB_DROP_STILL_FAILING] = {"left for a retry after repeated failures in the handler",
+                                "later events of its key wait"},
+    [EVB_DROP_SKIPPED] = {"skipped after a failure in the handler", "no retry follows"},
     [EVB_DROP_JOB_RETRIED] = {"left for a retry after a failure in the handler", NULL},
     [EVB_DROP_HANDLER_FAILED] =
         {"not handled because of a failure in the handler",
-         "group= and claim= retry such an event, and other subscriptions "
-         "skip it unless it is logged as redelivered. A handler returns 0 for success"},
+         "group= and claim= retry such an event, as do durable= and leader= with retries=. Other "
+         "subscriptions skip it unless it is logged as redelivered. A handler returns 0 for "
+         "success"},
     [DEAD_LETTER] =
         {"not handled because of a failure in the handler",
          "no retry follows, and such a job becomes a dead letter; see `evbus dead list`"},
@@ -205,8 +209,8 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
         snprintf(detail, DETAIL_TEXT,
                  " of %s %.300s; one takes %lld bytes of memory, which exceeds bytes=%lld", of,
                  pattern, (long long)drop->size, (long long)drop->max_bytes);
-    else if (line_of(drop) == DEAD_LETTER)
-        snprintf(detail, DETAIL_TEXT, " of %s %.300s (%.240s)", of, pattern, drop->detail);
+    else if (sub && drop->detail)
+        snprintf(detail, DETAIL_TEXT, " of %s %.255s (%.350s)", of, pattern, drop->detail);
     else if (sub)
         snprintf(detail, DETAIL_TEXT, " of %s %.300s", of, pattern);
     else if (drop->detail)
