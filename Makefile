@@ -10,7 +10,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c config_lines.c url.c hosts.c mistakes.c \
 		config.c config_check.c form.c config_load.c) \
 	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c flow.c sub.c sub_backlog.c sub_handle.c sub_flow.c \
-		follow_up.c cause.c call.c explicit.c parking.c queue_pending.c queue.c queue_subs.c shapes.c snapshot.c registry.c) \
+		follow_up.c cause.c call.c explicit.c retrier.c parking.c queue_pending.c queue.c queue_subs.c shapes.c snapshot.c registry.c) \
 	$(addprefix lib/redis/conn/, resp.c error.c intake.c tls_files.c tls.c memory.c socket.c link.c dns.c race.c \
 		password_file.c hello.c fault.c conn.c subs.c script.c args.c denial.c asks.c) \
 	$(addprefix lib/redis/topology/, slot.c trunk.c dialer.c cluster_slots.c cluster.c sentinel_link.c sentinel.c target.c) \
@@ -30,7 +30,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/features/batch/, batch_join.c batch.c) \
 	$(addprefix lib/features/replay/, progress.c replay_last.c bookmark.c start.c replay_state.c \
 		replay_resumable.c replay_final.c replay.c) \
-	$(addprefix lib/features/lease/, name_lease.c hand_over.c durable.c lease.c leader.c) \
+	$(addprefix lib/features/lease/, name_lease.c hand_over.c backoff.c durable.c lease.c leader.c) \
 	$(addprefix lib/features/request/, request.c reply.c) \
 	$(addprefix lib/features/query/, query.c history.c) \
 	$(addprefix lib/features/group/, group_stream.c group_batch.c group_dead_store.c \

@@ -381,10 +381,10 @@ enum {
 };
 int64_t evbus_events_pack(evbus_event *const *events, int count, void *buffer, size_t room);
 
-/* Complete an event of a group, or of a subscription with ack=explicit. The first call counts.
+/* Complete an event of a subscription with group=, retries= or ack=explicit. The first call counts.
  * EVBUS_EINVAL: it is no such event; EVBUS_ENOENT: it was completed or returned before. */
 int evbus_event_attempt(const evbus_event *event); /* 1 for the first delivery */
-/* 0: its group has a retry left for the event, or the event was returned; otherwise 1. */
+/* 0: there is a retry left for the event, or the event was returned; otherwise 1. */
 int evbus_event_is_last_attempt(const evbus_event *event);
 int evbus_event_ack(evbus_event *event);
 int evbus_event_nack(evbus_event *event, int delay_ms); /* failed: deliver again; -1: usual delay */

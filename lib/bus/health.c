@@ -4,6 +4,7 @@
 #include "base/plural.h"
 #include "bus/interest.h"
 #include "bus/watchdog.h"
+#include "local/retrier.h"
 #include "redis/outbox/spool.h"
 #include <stdio.h>
 #include <string.h>
@@ -18,13 +19,26 @@ static bool is_channel_refused(const evbus_sub *sub)
     return refused;
 }
 
+/* Not a part of evb_sub_fault(), because evbus_sub_wait() must not fail for it. */
+static bool is_retrying(const evbus_sub *sub, char why[EVB_REASON_TEXT])
+{
+    char event[EVB_REASON_TEXT];
+    if (!sub->extra->retrier || !evb_retrier_describe(sub->extra->retrier, event, sizeof event))
+        return false;
+    snprintf(why, EVB_REASON_TEXT, "%.255s is held up by a retry: %.350s", sub->entry->pattern,
+             event);
+    return true;
+}
+
 /* Names the first subscription that cannot receive or has stalled. The watchdog samples all. */
 static void find_sub_fault(const struct evbus *bus, char reason[EVB_REASON_TEXT])
 {
     struct evb_walk walk = evb_registry_walk(&bus->registry);
     char why[EVB_REASON_TEXT];
     while (evb_walk_next(&walk))
-        if ((evb_sub_fault(walk.sub, why) != 0 || evb_watchdog_check(walk.sub, why)) && !reason[0])
+        if ((evb_sub_fault(walk.sub, why) != 0 || is_retrying(walk.sub, why) ||
+             evb_watchdog_check(walk.sub, why)) &&
+            !reason[0])
             snprintf(reason, EVB_REASON_TEXT, "%s", why);
     if (walk.failed)
         snprintf(reason, EVB_REASON_TEXT, "%s", evbus_strerror(EVBUS_ENOMEM));

@@ -1,6 +1,7 @@
 /* sub_options.c - the table of options. Any thread. */
 #include "bus/sub_options.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/err.h"
 #include "base/prefetch.h"
 #include "config/option.h"
@@ -15,7 +16,7 @@ enum {
     ALL = EVB_DOOR_HANDLER | EVB_DOOR_QUEUE_SUB | EVB_DOOR_QUEUE /* the backlog's limits */
 };
 enum { BURST_EVENTS = 100000, BURST_BYTES = 64 << 20 };
-enum { CONCURRENCY_MOST = 100000, BATCH_MOST = 256 };
+enum { CONCURRENCY_MOST = 100000, BATCH_MOST = 256, RETRIES_MOST = 1000000 };
 enum { FROM_MOST = EVB_PARTITIONS_MOST * EVB_POSITION_TEXT };
 
 static const char *name_of(enum evb_door door)
@@ -40,8 +41,6 @@ static int check_group(const struct evb_sub_options *options)
         {options->scope != EVB_SCOPE_BOTH, "scope", "a group's events all come through Redis"},
         {!options->echo, "echo", "a group delivers to any free member, including the publisher"},
     };
-    if (!options->group && options->retries >= 0)
-        return evb_fail(EVBUS_EINVAL, "subscription option retries: needs group=NAME");
     if (!options->group && options->ack >= 0 && options->ack != EVB_ACK_EXPLICIT)
         return evb_fail(EVBUS_EINVAL, "subscription option ack: needs group=NAME; ack=explicit "
                                       "works with any subscription");
@@ -61,10 +60,15 @@ static int check_queued(const struct evb_sub_options *options)
         bool given;
         const char *name;
     } explicit_only[] = {
-        {options->claim, "claim"},      {options->leader, "leader"},
-        {options->poll, "poll"},        {options->concurrency > 0, "concurrency"},
-        {options->batch > 0, "batch"},  {options->size >= 0, "size"},
-        {options->bytes >= 0, "bytes"}, {options->full >= 0, "full"},
+        {options->claim, "claim"},
+        {options->leader, "leader"},
+        {options->poll, "poll"},
+        {options->concurrency > 0, "concurrency"},
+        {options->batch > 0, "batch"},
+        {options->size >= 0, "size"},
+        {options->bytes >= 0, "bytes"},
+        {options->full >= 0, "full"},
+        {options->retries >= 0 && options->durable && !options->group, "retries with durable"},
     };
     for (size_t i = 0; options->ack != EVB_ACK_EXPLICIT && i < EVB_COUNT(explicit_only); i++)
         if (explicit_only[i].given)
@@ -142,7 +146,9 @@ static void set_defaults(struct evb_sub_options *options, const struct evbus *bu
     options->full =
         given_or(options->full, fifo ? fifo->full : evb_config_number(config, EVB_CFG_QUEUE_FULL));
     options->may_drop = inherits ? queue->may_drop : options->full != EVB_FULL_LAG;
-    options->retries = given_or(options->retries, evb_config_number(config, EVB_CFG_GROUP_RETRIES));
+    if (options->group)
+        options->retries =
+            given_or(options->retries, evb_config_number(config, EVB_CFG_GROUP_RETRIES));
     options->ack = given_or(options->ack, EVB_ACK_NEXT);
     options->concurrency = given_or(options->concurrency, 1);
     options->batch = given_or(options->batch, 1);
@@ -163,6 +169,24 @@ static int check_claim(const struct evb_sub_options *options)
     if (options->claim && options->poll)
         return refuse(
             "claim with poll: a poll has no event to claim; poll in a separate subscription");
+    return 0;
+}
+
+static int check_retries(const struct evb_sub_options *options)
+{
+    if (options->group && options->retries == INT64_MAX)
+        return refuse("retries=forever with group: a job that keeps failing becomes a dead letter; "
+                      "give a number");
+    if (!evb_sub_options_retry_in_place(options))
+        return 0;
+    if (options->claim)
+        return refuse("retries with claim: a claim has three attempts in each process; remove one "
+                      "of the two options");
+    if (!options->durable && !options->leader)
+        return refuse("retries: needs group=NAME, durable=NAME or leader=NAME");
+    if (options->deliver == EVB_DELIVER_INLINE)
+        return refuse("retries with deliver=inline: later events need a backlog to wait in; remove "
+                      "deliver, or use deliver=workers");
     return 0;
 }
 
@@ -208,8 +232,20 @@ static int check_poll(struct evb_sub_options *options, const struct evbus *bus)
     return 0;
 }
 
+static int read_retries(const char *what, const char *text, int64_t *retries)
+{
+    if (evb_ascii_equal(text, "forever"))
+        *retries = INT64_MAX;
+    else if (evb_value_read(EVB_VALUE_INT, NULL, text, retries) != 0 || *retries < 0 ||
+             *retries > RETRIES_MOST)
+        return evb_fail(EVBUS_EINVAL, "%s retries: must be a whole number from 0 to %d, or forever",
+                        what, RETRIES_MOST);
+    return 0;
+}
+
 static int parse(struct evb_sub_options *options, enum evb_door door, const char *text)
 {
+    char *retries = NULL;
     const struct {
         unsigned doors;
         struct evb_option option;
@@ -227,7 +263,7 @@ static int parse(struct evb_sub_options *options, enum evb_door door, const char
         {SUBS, {"durable", EVB_VALUE_TEXT, NULL, 1, 200, &options->durable}},
         {SUBS, {"claim", EVB_VALUE_TEXT, NULL, 1, 200, &options->claim}},
         {SUBS, {"group", EVB_VALUE_TEXT, NULL, 1, 64, &options->group}},
-        {SUBS, {"retries", EVB_VALUE_INT, NULL, 0, 1000000, &options->retries}},
+        {SUBS, {"retries", EVB_VALUE_TEXT, NULL, 0, 0, &retries}},
         {SUBS, {"timeout", EVB_VALUE_DURATION, NULL, 1, INT32_MAX, &options->timeout_ms}},
         {PULLED, {"ack", EVB_VALUE_CHOICE, "next|call|explicit", 0, 0, &options->ack}},
         {PULLED, {"concurrency", EVB_VALUE_INT, NULL, 1, CONCURRENCY_MOST, &options->concurrency}},
@@ -253,7 +289,11 @@ static int parse(struct evb_sub_options *options, enum evb_door door, const char
         if (all[i].doors & door)
             table[count++] = all[i].option;
     table[count] = (struct evb_option){0};
-    return evb_option_parse(name_of(door), text, table);
+    int rc = evb_option_parse(name_of(door), text, table);
+    if (retries && (rc = read_retries(name_of(door), retries, &options->retries)) != 0)
+        evb_sub_options_fini(options);
+    evb_free(retries);
+    return rc;
 }
 
 static int read_options(struct evb_sub_options *options, const struct evbus *bus,
@@ -265,7 +305,7 @@ static int read_options(struct evb_sub_options *options, const struct evbus *bus
     if ((door == EVB_DOOR_QUEUE_SUB && (rc = check_queued(options)) != 0) ||
         (rc = check_group(options)) != 0 || (rc = check_claim(options)) != 0 ||
         (rc = check_leader(options)) != 0 || (rc = check_poll(options, bus)) != 0 ||
-        (rc = check_resumable(options)) != 0)
+        (rc = check_resumable(options)) != 0 || (rc = check_retries(options)) != 0)
         evb_sub_options_fini(options);
     set_defaults(options, bus, queue);
     return rc;

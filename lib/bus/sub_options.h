@@ -23,11 +23,11 @@ struct evb_sub_options {
     int64_t deliver; /* EVB_DELIVER_* */
     int64_t full;    /* EVB_FULL_*, one that this bus can keep to */
     int64_t echo, size, bytes, resumable;
-    int64_t limit;                              /* 0: none */
-    int64_t retries;                            /* of a group */
-    int64_t ack;                                /* EVB_ACK_* */
-    int64_t concurrency, batch;                 /* with ack=explicit */
-    int64_t timeout_ms;                         /* of a group's jobs; 0: none */
+    int64_t limit;              /* 0: none */
+    int64_t retries;            /* INT64_MAX: forever; -1: not given, and no group */
+    int64_t ack;                /* EVB_ACK_* */
+    int64_t concurrency, batch; /* with ack=explicit */
+    int64_t timeout_ms;         /* of a group's jobs; 0: none */
     char *key, *from, *durable, *claim, *group; /* owned; NULL: not given */
     char *leader, *poll;                        /* the same */
     int64_t away;                               /* EVB_AWAY_*, or -1 */
@@ -47,6 +47,11 @@ int evb_sub_options_read(struct evb_sub_options *options, const struct evbus *bu
 /* The same for a subscription of this queue, whose limits are the defaults. */
 int evb_sub_options_read_queued(struct evb_sub_options *options, const evbus_queue *queue,
                                 const char *text);
+/* Whether it is a durable subscription or leader with retries=. */
+static inline bool evb_sub_options_retry_in_place(const struct evb_sub_options *options)
+{
+    return options->retries >= 0 && !options->group;
+}
 /* The default of `bytes` for a subscription that prefetches. */
 int64_t evb_sub_options_prefetch_bytes(const evbus_config *config);
 /* 0, or why such a subscription cannot read the history. */

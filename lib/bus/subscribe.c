@@ -399,8 +399,8 @@ static int use_explicit(struct evbus *bus, evbus_sub *sub, const struct evb_sub_
     if (!lanes)
         return evbus_last_code();
     int64_t width = options->concurrency;
-    if (width == 1)
-        evb_lanes_ignore_keys(lanes);
+    if (width == 1) /* a retry holds up all later events, so they cannot be batched */
+        evb_lanes_ignore_keys(lanes, evb_sub_options_retry_in_place(options));
     if (width == 1 && !options->group && !options->claim && !options->leader && !options->poll &&
         !options->limit)
         width = options->batch;

@@ -195,7 +195,8 @@ X(GROUP_COUNT_CRASHES, "group.count.crashes", BOOL, NULL, 0, 0, "no", false, "",
   "yes: evbus_event_is_last_attempt() is also true if another crash would make the event a dead "
   "letter; once it has reported that, a failure is final too")
 X(GROUP_RETRY_DELAY, "group.retry.delay", DURATION, NULL, 0, 86400000, "1s", false, "",
-  "delay before a failed event is redelivered; it doubles each time, up to an hour")
+  "delay before a failed event is redelivered, in groups and with retries=; it doubles each time, "
+  "up to an hour")
 X(GROUP_DEAD_TTL, "group.dead.ttl", DURATION, NULL, 1000, 31536000000, "14d", false, "",
   "retention time of dead letters; unless it is set, at least history.ttl")
 X(GROUP_DEAD_MAX_BYTES, "group.dead.max.bytes", SIZE, NULL, 65536, 1099511627776, "256MiB", false,

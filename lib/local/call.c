@@ -26,12 +26,16 @@ static int call_staged(evbus_sub *sub, evbus_event *event, void *user)
                                           : rc == 0 ? EVB_ANSWER_HANDLED
                                                     : EVB_ANSWER_FAILED,
                                 .delay_ms = -1};
+    if (sub->extra->retry)
+        sub->extra->retry->take_answer(&call, &result);
     evb_call_end(&call, &result);
     /* "delivered" counts return values, whatever the outcome of the job. */
     if (sub->source == EVB_SOURCE_GROUP && result.answer != EVB_ANSWER_FAILED)
         atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
     if (call.outcome == EVB_ANSWER_FAILED)
-        return result.answer == EVB_ANSWER_FAILED && rc != EVB_CALL_NONE ? rc : EVB_CALL_FAILED;
+        return result.answer == EVB_ANSWER_FAILED && rc != 0 && rc != EVB_CALL_NONE
+                   ? rc
+                   : EVB_CALL_FAILED;
     if (call.outcome == EVB_ANSWER_NOT_CALLED || call.is_poll)
         return EVB_CALL_NONE;
     return sub->source == EVB_SOURCE_GROUP ? EVB_CALL_JOB : 0;
@@ -91,11 +95,17 @@ bool evb_call_begin(struct evb_call *call)
 {
     const struct evb_sub_extra *extra = call->sub->extra;
     call->is_expired = evb_sub_is_expired(call->sub, call->event);
+    if (extra->retry)
+        extra->retry->prepare_call(call);
     for (int i = extra->stage_count - 1; i >= 0; i--)
         if (extra->stage[i]->begin && !extra->stage[i]->begin(call)) {
             end_from(call, i + 1, &(struct evb_result){.answer = EVB_ANSWER_NOT_CALLED});
+            if (extra->retry)
+                extra->retry->cancel_call(call);
             return false;
         }
+    if (extra->retry)
+        extra->retry->begin_call(call);
     if (call->is_expired)
         end_from(call, 0, &(struct evb_result){.answer = EVB_ANSWER_HANDLED});
     return !call->is_expired;
@@ -104,5 +114,8 @@ bool evb_call_begin(struct evb_call *call)
 void evb_call_end(struct evb_call *call, const struct evb_result *result)
 {
     call->outcome = result->answer;
-    end_from(call, 0, result);
+    if (call->sub->extra->retry && call->sub->extra->retry->end_call(call, result))
+        end_from(call, 0, &(struct evb_result){.answer = EVB_ANSWER_NOT_CALLED});
+    else
+        end_from(call, 0, result);
 }

@@ -53,14 +53,15 @@ static bool can_start(const evbus_sub *sub)
            evb_flow_allows(sub->extra->flow, lanes->helpers);
 }
 
-/* Frees the item's slot and key. With `again`, the event returns to the backlog. Takes the event's
- * reference. */
+/* Frees the item's slot, and its key unless the event waits for a retry. With `again`, the event
+ * returns to the backlog. Takes the event's reference. */
 static void release(evbus_sub *sub, struct evb_lane_item *item, bool again)
 {
     evbus_event *event = item->event;
+    bool is_held = sub->extra->retry && sub->extra->retry->keep(sub, event, item);
     pthread_mutex_lock(&sub->lock);
     again = again && evb_lanes_put_back(sub->lanes, item);
-    if (!again)
+    if (!again && !is_held)
         evb_lanes_done(sub->lanes, item);
     sub->lanes->helpers--;
     bool ready = can_start(sub);

@@ -80,11 +80,11 @@ static bool has_keys(const struct evb_lanes *lanes)
     return lanes->key_of || lanes->attr;
 }
 
-void evb_lanes_ignore_keys(struct evb_lanes *lanes)
+void evb_lanes_ignore_keys(struct evb_lanes *lanes, bool one_by_one)
 {
     evb_free(lanes->attr);
     lanes->attr = NULL;
-    lanes->key_of = NULL;
+    lanes->key_of = one_by_one ? of_all : NULL;
 }
 
 bool evb_lanes_key_text(const struct evb_lanes *lanes, const evbus_event *event,
@@ -341,7 +341,7 @@ int evb_lanes_push(struct evb_lanes *lanes, evbus_event *event, uint64_t key, bo
     int64_t size = event->size;
     int dropped = 0;
     if (lanes->full == EVB_FULL_DROP_OLDEST && size <= lanes->max_bytes)
-        for (; !fits(lanes, size) && lanes->count > 0; dropped++)
+        for (; !fits(lanes, size) && !evb_list_empty(&lanes->ages); dropped++)
             drop(lanes, evb_container(lanes->ages.next, struct evb_lane_item, age));
     return dropped + enter(lanes, fits(lanes, size) ? item_new(lanes) : NULL, event, key, ready);
 }
@@ -406,6 +406,20 @@ bool evb_lanes_put_back(struct evb_lanes *lanes, struct evb_lane_item *item)
     lanes->count++;
     lanes->bytes += item->event->size;
     return true;
+}
+
+void evb_lanes_hold(struct evb_lanes *lanes, struct evb_lane_item *item, evbus_event *event)
+{
+    item->event = event;
+    lanes->count++;
+    lanes->bytes += event->size;
+}
+
+void evb_lanes_resume(struct evb_lanes *lanes, struct evb_lane_item *item)
+{
+    lanes->count--;
+    lanes->bytes -= item->event->size;
+    evb_lanes_put_back(lanes, item);
 }
 
 bool evb_lanes_release(struct evb_lanes *lanes, const evbus_event *event, uint64_t key)

@@ -231,7 +231,7 @@ void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome, bool is_rout
 {
     if (outcome == EVB_ANSWER_FAILED) {
         atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
-        if (sub->queue) /* the program has declared the failure, and so knows of it */
+        if (sub->queue || sub->extra->retry) /* the program has declared it, or retrier.c logs it */
             evb_count(sub->metrics, EVB_COUNT_failed, 1);
         else
             evb_drop_local(sub->metrics,
@@ -519,6 +519,11 @@ struct step {
 static bool take_step(evbus_sub *sub, struct step *step)
 {
     struct evb_sub_backlog *backlog = sub->backlog;
+    if (backlog->retried) {
+        *step = (struct step){.one.event = backlog->retried, .items = &step->one, .count = 1};
+        backlog->retried = NULL;
+        return true;
+    }
     if (sub->takes_long && !backlog->rest) {
         *step = (struct step){.items = &step->one};
         step->count = (unsigned)evb_fifo_pop(&backlog->fifo, &step->one, 1);
@@ -573,6 +578,7 @@ static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_th
     struct evb_handling handling;
     struct caller by = caller_begin(sub, NULL, thread, &handling);
     struct evb_flow *flow = sub->extra->flow;
+    bool retries = sub->extra->retry, held;
     unsigned done = 0;
     do {
         handling.event = by.event = step->items[done].event;
@@ -581,8 +587,10 @@ static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_th
         if (!is_dropped(sub, by.event))
             call(sub, &by);
         thread->handling = handling.outer; /* the event may be freed now */
+        held = retries && sub->extra->retry->keep(sub, by.event, NULL);
         evbus_event_unref(by.event);
-    } while (++done < step->count && !evb_loop_is_late(sub->loop) && evb_flow_allows(flow, 0));
+    } while (++done < step->count && !held && !evb_loop_is_late(sub->loop) &&
+             evb_flow_allows(flow, 0));
     caller_end(&by, &handling);
     if (done < step->count) {
         step->chunk->first += done;
@@ -610,6 +618,10 @@ void evb_sub_run_job(struct evb_job *job)
     while ((turn < DRAIN_A_TURN || atomic_load(&sub->discards)) &&
            !(blocked = !evb_flow_allows(sub->extra->flow, 0)) && (more = next_step(sub, &step))) {
         turn += call_step(sub, &step, thread);
+        if (sub->backlog->is_held) { /* the job keeps its reference */
+            evb_sub_flush_count(sub->metrics, thread);
+            return;
+        }
         /* A discarded backlog is counted at once, so that closing can report it. */
         if (evb_loop_is_late(sub->loop) && !atomic_load(&sub->discards))
             break;
@@ -758,7 +770,10 @@ void evb_sub_run_work(struct evb_work *work)
                     sub_call(sub, item->event, thread);
                 evb_sub_flush_count(sub->metrics, thread);
             }
-            evbus_event_unref(item->event);
+            evbus_event *event = item->event;
+            if (sub->extra->retry && sub->extra->retry->keep(sub, event, item))
+                item = NULL;
+            evbus_event_unref(event);
             evb_workers_note_progress(sub->lanes->workers);
         }
     } while (again && !evb_workers_ask(sub->lanes->workers, work));
@@ -789,8 +804,19 @@ static bool takes_inputs(const evbus_sub *sub)
     return !flow || (evb_flow_admits(flow, 0) && !atomic_load(&flow->has_parked));
 }
 
+/* As evb_sub_put(), without memory. */
+static EVB_NOINLINE bool fail_put(evbus_sub *sub, unsigned how)
+{
+    if (!(how & EVB_MAY_LAG))
+        evb_drop_local(sub->metrics, EVB_DROP_NO_MEMORY, NULL, 1);
+    return !(how & EVB_MAY_LAG);
+}
+
 bool evb_sub_put(evbus_sub *sub, evbus_event *event, unsigned how)
 {
+    const struct evb_retry_hooks *retry = sub->extra->retry;
+    if (retry && !(how & EVB_WHEN_IDLE) && !(event = retry->wrap(sub, event)))
+        return fail_put(sub, how);
     if (sub->hold && !(how & EVB_ALLOWED))
         return sub->hold(sub, event, how);
     if (sub->deliver == EVB_DELIVER_LOOP)
@@ -864,7 +890,7 @@ void evb_sub_held_less(evbus_sub *sub)
 static bool may_call_now(evbus_sub *sub, const evbus_event *event, unsigned how,
                          const struct evb_thread *thread)
 {
-    if (!(how & EVB_FROM_REDIS) || thread->callbacks || sub->hold ||
+    if (!(how & EVB_FROM_REDIS) || thread->callbacks || sub->hold || sub->extra->retry ||
         (event->size <= sub->max_bytes &&
          (evb_loop_is_late(sub->loop) || !evb_flow_allows(sub->extra->flow, 0))))
         return false;

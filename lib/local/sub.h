@@ -52,8 +52,10 @@ enum evb_source {                 /* who brings what the bus's own reading of th
                   EVB_SOURCE_GROUP    /* its group, to which goes back what is not handled */
 };
 
+struct evb_call;
 struct evb_entry;
 struct evb_explicit;
+struct evb_retrier;
 struct evb_stage;
 struct evb_watch;
 
@@ -65,6 +67,22 @@ struct evb_sub_queue {                                                        /*
     void (*ready)(evbus_queue *queue,
                   evbus_sub *sub); /* with ack=explicit or parked events: it can start one */
     int64_t (*withdraw)(evbus_queue *queue, const struct evb_withdrawal *which);
+};
+
+struct evb_retry_hooks { /* retrier.c's side */
+    /* Returns what enters the backlog instead of `event`, whose reference it takes. NULL: no
+     * memory. */
+    evbus_event *(*wrap)(evbus_sub *sub, evbus_event *event);
+    void (*prepare_call)(const struct evb_call *call); /* before the stages begin */
+    void (*begin_call)(struct evb_call *call);         /* they have accepted the call */
+    void (*cancel_call)(const struct evb_call *call);  /* one has refused it */
+    /* Replaces *result if the handler has completed the event, as with evbus_event_reject(). */
+    void (*take_answer)(const struct evb_call *call, struct evb_result *result);
+    /* Logs a failure. True: the event will be delivered again. */
+    bool (*end_call)(struct evb_call *call, const struct evb_result *result);
+    /* Follows each call, with the event's item in the lanes (NULL on the loop). True: the event
+     * waits for a retry, and keeps the item. The caller still releases `event`. */
+    bool (*keep)(evbus_sub *sub, evbus_event *event, struct evb_lane_item *item);
 };
 
 struct evb_limit { /* so many handler calls, or events put in the queue: then it ends */
@@ -91,8 +109,11 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     evbus_event_fn handler;
     struct evb_explicit *explicit; /* owned; NULL: it has no ack=explicit */
     void (*ended)(evbus_sub *sub); /* with `explicit`: it has ended; no lock is held */
-    struct evb_flow *flow;         /* owned; NULL: its events are no inputs */
-    int64_t timeout_ms;            /* the option timeout; 0: none */
+    /* Both NULL: it does not retry in place. A feature owns `retrier`. */
+    const struct evb_retry_hooks *retry;
+    struct evb_retrier *retrier;
+    struct evb_flow *flow; /* owned; NULL: its events are no inputs */
+    int64_t timeout_ms;    /* the option timeout; 0: none */
     /* With a checkpoint: the event with this evb_seen_key() and this input (or NULL) is handled.
      * Any thread. Else NULL. */
     void (*handled)(evbus_sub *sub, uint64_t key, struct evb_input *input);
@@ -120,6 +141,9 @@ struct evb_sub_backlog { /* EVB_DELIVER_LOOP: what waits. Made by the first even
     struct evb_job job;
     evbus_sub *sub;         /* whose it is */
     struct evb_chunk *rest; /* loop only: taken from `fifo`; the job is posted and goes on here */
+    /* under lock, and written only on the loop */
+    bool is_held;         /* an event waits for a retry; the job is posted again when it is due */
+    evbus_event *retried; /* ref: that event once it is due, which comes first; or NULL */
 };
 
 struct evbus_sub {

@@ -1,6 +1,9 @@
 /*
  * durable.c - a subscription that resumes after a restart. Redis keeps its checkpoint under its
  * name, for one lease holder at a time. Loop only, except attaching and waiting.
+ *
+ * With retries=, an event can stay in the backlog for longer than the lease lasts. Each delivery
+ * then belongs to a term, as with leaders, and events of an earlier term are read again instead.
  */
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -15,6 +18,7 @@
 #include "features/lease/name_lease.h"
 #include "features/replay/replay.h"
 #include "features/replay/replay_final.h"
+#include "local/retrier.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -41,15 +45,17 @@ struct evb_durable {
     /* loop only */
     struct evb_node node; /* among the bus's, which holds a reference to the subscription then */
     struct evb_timer timer;
-    bool leaving;     /* the last word to Redis is under way */
-    int asked;        /* questions without their answer, the last word included */
-    unsigned flush;   /* see evb_bus_close_flush() */
-    int64_t sent_ms;  /* CLOCK_BOOTTIME: when it asked */
-    int64_t until_ms; /* and what was granted lasts so long */
+    bool leaving;    /* the last word to Redis is under way */
+    int asked;       /* questions without their answer, the last word included */
+    unsigned flush;  /* see evb_bus_close_flush() */
+    int64_t sent_ms; /* CLOCK_BOOTTIME: when it asked */
     enum evb_durable_state state;
 
     struct evb_decision decision; /* good: HELD */
-    atomic_bool call_failed;      /* any thread: the last reply was an error */
+    _Atomic int64_t until_ms;     /* any thread; CLOCK_BOOTTIME: the end of the lease; 0: none */
+    _Atomic uint64_t term;        /* any thread; never 0 */
+    atomic_bool torn; /* any thread: an event of this term was refused, so the term must end */
+    atomic_bool call_failed; /* any thread: the last reply was an error */
 };
 
 static struct evb_durable *durable_of(const evbus_sub *sub) /* NULL: no durable= */
@@ -79,9 +85,42 @@ static void enter(struct evb_durable *durable, enum evb_durable_state state, con
 
 /* ---- what handlers tell ---- */
 
+/* 0: the event belongs to no term. */
+static uint64_t term_of(const evbus_event *event)
+{
+    return evb_event_input(event) ? event->input->term : 0;
+}
+
+static void tear(struct evb_durable *durable)
+{
+    if (!atomic_exchange(&durable->torn, true))
+        evb_bus_progress(bus_of(durable));
+}
+
 static bool begin_call(struct evb_call *call)
 {
-    return evb_hand_over_admits(call->sub, call->event);
+    struct evb_durable *durable = durable_of(call->sub);
+    uint64_t term = term_of(call->event);
+    if (!term)
+        return evb_hand_over_admits(call->sub, call->event);
+    if (atomic_load(&durable->torn) || term != atomic_load(&durable->term))
+        return false;
+    if (evb_clock_boot_ms() >= atomic_load(&durable->until_ms)) {
+        tear(durable);
+        return false;
+    }
+    return evb_hand_over_admits(call->sub, call->event) &&
+           evb_progress_begin(durable->progress, evb_seen_key(call->event));
+}
+
+/* The event returns to the backlog. If its term has ended meanwhile, it was not recalled. */
+static void take_back(struct evb_call *call)
+{
+    struct evb_durable *durable = durable_of(call->sub);
+    evb_progress_return(durable->progress, evb_seen_key(call->event));
+    call->redelivered = term_of(call->event) != atomic_load(&durable->term);
+    if (call->redelivered)
+        tear(durable);
 }
 
 static void end_call(struct evb_call *call, const struct evb_result *result)
@@ -90,6 +129,16 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
     if (result->answer != EVB_ANSWER_NOT_CALLED)
         call->sub->extra->handled(call->sub, evb_seen_key(call->event),
                                   evb_event_input(call->event));
+    else if (term_of(call->event))
+        take_back(call);
+}
+
+static evbus_event *view_in_term(evbus_sub *sub, evbus_event *event)
+{
+    evbus_event *alias = evb_input_alias(event, sub);
+    if (alias)
+        alias->input->term = atomic_load(&durable_of(sub)->term);
+    return alias;
 }
 
 static const struct evb_stage stage = {begin_call, end_call};
@@ -104,6 +153,28 @@ static bool holds(const struct evb_durable *durable)
 static int64_t lease_ms(const struct evb_durable *durable)
 {
     return evb_config_number(bus_of(durable)->config, EVB_CFG_LEASE_TTL);
+}
+
+/* With retries=: events that have not started are read again when the lease is confirmed. */
+static void end_term(struct evb_durable *durable)
+{
+    struct evb_retrier *retrier = durable->sub->extra->retrier;
+    if (!retrier)
+        return;
+    atomic_fetch_add(&durable->term, 1);
+    atomic_store(&durable->torn, false);
+    evb_progress_pause(durable->progress);
+    evb_progress_recall(durable->progress);
+    evb_retrier_interrupt(retrier);
+}
+
+/* Another process may have had the lease, and saved a later checkpoint. */
+static void end_expired_term(struct evb_durable *durable)
+{
+    if (durable->until_ms && evb_clock_boot_ms() >= durable->until_ms) {
+        durable->until_ms = 0;
+        end_term(durable);
+    }
 }
 
 /* Have all places been given back? */
@@ -135,12 +206,15 @@ static void refuse(struct evb_durable *durable, const char *why, int64_t again_m
                 durable->sub->entry->pattern, why);
     evb_timer_within(&durable->timer, again_ms);
     evb_progress_pause(durable->progress);
+    if (atomic_exchange(&durable->until_ms, 0))
+        end_term(durable);
 }
 
 static void hold(struct evb_durable *durable, const struct evb_reply *reply)
 {
     struct evb_checkpoint saved = {.epoch = reply->item[2]->text};
     bool placed = evb_position_read(reply->item[1]->text, reply->item[1]->length, &saved.at);
+    end_expired_term(durable);
     bool paused = durable->progress->state == EVB_PROGRESS_PAUSED;
     if (reply->count > 3)
         evb_recover_warn_of_eviction(bus_of(durable), reply->item[3]->text);
@@ -198,6 +272,7 @@ static void ask(struct evb_durable *durable, bool leave)
     struct evb_redis *redis = &durable->part->redis;
     struct evb_position handled = {0, 0};
     char place[EVB_POSITION_TEXT] = "";
+    end_expired_term(durable);
     if (evb_progress_checkpoint(durable->progress, &handled))
         evb_position_write(handled, place);
     struct evb_args args = {0};
@@ -252,6 +327,11 @@ static bool has_predecessor(const struct evb_durable *durable)
 static void look_at(struct evb_durable *durable, bool due)
 {
     char reason[EVB_FAULT_TEXT], why[EVB_FAULT_TEXT + 40];
+    if (atomic_load(&durable->torn) && atomic_load(&durable->sub->state) == EVB_SUB_LIVE &&
+        !evb_bus_is_draining(bus_of(durable))) {
+        end_term(durable);
+        due = true;
+    }
     if (evb_sub_is_settled(durable->sub)) {
         leave(durable);
     } else if (evb_redis_lacks_history(&durable->part->redis, reason)) {
@@ -319,6 +399,8 @@ static const char *start_field(const evbus_sub *sub, struct evb_buf *name,
 }
 
 static const struct evb_replay_holder holder = {.begin = begin, .start_field = start_field};
+static const struct evb_replay_holder holder_with_terms = {
+    .begin = begin, .view = view_in_term, .start_field = start_field};
 
 static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
                 struct evb_progress *progress)
@@ -332,6 +414,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
     evb_stream_key(evb_redis_stream(&part->redis), &key, "durable", name);
     evb_buf_printf(&owner, "%s-%lu", bus->node, atomic_fetch_add(&number, 1) + 1);
     evb_list_init(&durable->node);
+    atomic_init(&durable->term, 1);
     durable->sub = sub;
     durable->part = part;
     durable->progress = progress;
@@ -359,7 +442,9 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
                         "select the latest event of each type; use from=all, for example");
     const struct evbus *bus = sub->keeper;
     struct evb_partition *part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
-    struct evb_progress *progress = evb_replay_attach_paused(sub, options, part, &from, &holder);
+    struct evb_progress *progress = evb_replay_attach_paused(
+        sub, options, part, &from,
+        evb_sub_options_retry_in_place(options) ? &holder_with_terms : &holder);
     return progress ? plan(sub, part, options->durable, progress) : evbus_last_code();
 }
 

@@ -20,6 +20,7 @@
 #include "features/replay/replay.h"
 #include "local/call.h"
 #include "local/follow_up.h"
+#include "local/retrier.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -272,11 +273,19 @@ static void go_on_alone(struct evb_leader *leader)
     take_own(leader, true);
 }
 
+/* An event that waits for a retry is offered now, and refused without the lease. */
+static void end_backoffs(const struct evb_leader *leader)
+{
+    if (leader->member.sub->extra->retrier)
+        evb_retrier_interrupt(leader->member.sub->extra->retrier);
+}
+
 /* What is left over from the term is handled no more. */
 static void end_term(struct evb_leader *leader)
 {
     atomic_fetch_add(&leader->term, 1);
     atomic_store(&leader->torn, false);
+    end_backoffs(leader);
     if (!leader->progress)
         return;
     evb_progress_pause(leader->progress);
@@ -343,6 +352,8 @@ static void turn(struct evb_lease_member *member, enum evb_lease_turn turn)
             enter(leader, ROLE_OPEN);
         break;
     case EVB_TURN_ENDED:
+        if (!may_begin(leader, lease) || leader->progress)
+            end_backoffs(leader);
         if (atomic_load(&lease->last_holder)) /* there may have been no memory when it was left */
             go_on_alone(leader);
         enter(leader, ROLE_OPEN);

@@ -20,6 +20,7 @@ struct pending {
     struct evb_map_slot slot;
     struct evb_node node;
     uint64_t key, seq;
+    uint64_t number; /* evb_progress.placements before it was placed */
     char publisher[EVB_NODE_LENGTH];
     struct evb_position at, before; /* its position, and the frontier before it */
     struct evb_position stated;     /* as in the message; `at` differs if this is implausible */
@@ -418,6 +419,7 @@ static enum verdict place(struct evb_progress *progress, const evbus_event *even
     if (pending && !pending->placed) {
         pending->at = at;
         pending->stated = event->position;
+        pending->number = progress->placements++;
         pending->before = progress->frontier;
         pending->stage = verdict == DROP ? pending->stage : DELIVERED;
         set_placed(progress, pending, true);
@@ -428,6 +430,20 @@ static enum verdict place(struct evb_progress *progress, const evbus_event *even
     return verdict;
 }
 
+/* Whether `more` further events would exceed `lead_most`. */
+static bool exceeds_lead(struct evb_progress *progress, uint64_t more)
+{
+    if (!progress->lead_most)
+        return false;
+    pthread_mutex_lock(&progress->lock);
+    bool exceeds = !evb_list_empty(&progress->placed) &&
+                   progress->placements + more - pending_of(progress->placed.next)->number >
+                       progress->lead_most;
+    progress->is_too_far = progress->is_too_far || exceeds;
+    pthread_mutex_unlock(&progress->lock);
+    return exceeds;
+}
+
 /* Undoes place() for an event that could not be delivered. */
 static void withdraw(struct evb_progress *progress, const evbus_event *event, enum verdict verdict)
 {
@@ -435,6 +451,7 @@ static void withdraw(struct evb_progress *progress, const evbus_event *event, en
     struct pending *pending = find_pending(progress, evb_seen_key(event));
     if (pending) {
         progress->frontier = pending->before;
+        progress->placements--;
         pending->stage = RECALLED;
         set_placed(progress, pending, false);
     }
@@ -503,7 +520,7 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
         return EVB_NO_MEMORY;
     if (verdict != DROP && progress->state == EVB_PROGRESS_ROLLED_BACK)
         progress->state = EVB_PROGRESS_CATCHING_UP;
-    if (verdict != DROP && !deliver(event, user)) {
+    if (verdict != DROP && (exceeds_lead(progress, 0) || !deliver(event, user))) {
         if (progress->checkpoints)
             withdraw(progress, event, verdict);
         return EVB_NO_ROOM;
@@ -538,10 +555,29 @@ bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closin
     progress->closing = progress->closing || closing;
     bool may =
         !is_newest || !progress->closing || evb_position_compare(event->at, progress->oldest) < 0;
+    if (event && !evb_position_is_none(progress->left))
+        may = may && event->placed && evb_position_compare(event->at, progress->left) < 0;
     if (is_newest && may)
         progress->admitted = event->at;
     pthread_mutex_unlock(&progress->lock);
     return may;
+}
+
+bool evb_progress_leave(struct evb_progress *progress, uint64_t key)
+{
+    pthread_mutex_lock(&progress->lock);
+    const struct pending *event = find_pending(progress, key);
+    bool leaves = event && !evb_position_is_none(event->at);
+    if (leaves && (evb_position_is_none(progress->left) ||
+                   evb_position_compare(event->at, progress->left) < 0))
+        progress->left = event->at;
+    pthread_mutex_unlock(&progress->lock);
+    return leaves;
+}
+
+bool evb_progress_is_too_far(struct evb_progress *progress)
+{
+    return exceeds_lead(progress, 1);
 }
 
 bool evb_progress_begin(struct evb_progress *progress, uint64_t key)
@@ -568,8 +604,10 @@ bool evb_progress_complete(struct evb_progress *progress, uint64_t key)
 {
     pthread_mutex_lock(&progress->lock);
     struct pending *event = find_pending(progress, key);
-    bool first_move = event && &event->node == progress->placed.next && !progress->moved;
-    progress->moved = progress->moved || first_move;
+    bool moves = event && &event->node == progress->placed.next;
+    bool first_move = moves && (!progress->moved || progress->is_too_far);
+    progress->moved = progress->moved || moves;
+    progress->is_too_far = progress->is_too_far && !moves;
     if (event)
         remove_pending(progress, event);
     pthread_mutex_unlock(&progress->lock);

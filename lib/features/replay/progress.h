@@ -66,7 +66,8 @@ struct evb_progress {
     /* fixed after init */
     const struct evb_progress_hooks *hooks;
     const struct evb_cursor *bus_cursor; /* borrowed */
-    bool checkpoints;                    /* durable= or leader= */
+    uint64_t lead_most; /* events that are delivered from the first pending one on; 0: any number */
+    bool checkpoints;   /* durable= or leader= */
 
     /* loop only */
     enum evb_progress_state state;
@@ -94,6 +95,9 @@ struct evb_progress {
     struct evb_position frontier; /* events up to here are delivered or skipped */
     struct evb_position admitted; /* of the newest event that evb_progress_admit() has accepted */
     struct evb_position oldest;   /* the history has trimmed the events before this position */
+    struct evb_position left;     /* of the first event that evb_progress_leave() has; 0-0: none */
+    uint64_t placements;          /* how often an event has entered `placed` */
+    bool is_too_far;              /* an event was refused because of `lead_most` */
     size_t placed_count;          /* the length of `placed` */
     size_t sampled_count; /* what it was when evb_progress_estimate_ms() was first called, */
     int64_t sampled_ms;   /* and when that was; 0: never */
@@ -175,13 +179,18 @@ void evb_progress_set_oldest(struct evb_progress *progress, struct evb_position 
  * stays in Redis. The exceptions are events that the history lacks, and events before one that has
  * started, because the next process would repeat that one. Any thread. */
 bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closing);
+/* The next process resumes at the event with this evb_seen_key(), so neither it nor a later one may
+ * start. False: it is not pending. Any thread. */
+bool evb_progress_leave(struct evb_progress *progress, uint64_t key);
+/* Whether `lead_most` is reached. If so, evb_progress_complete() reports the next move. */
+bool evb_progress_is_too_far(struct evb_progress *progress);
 /* The handler for the event with this evb_seen_key() is about to run. False: it must not, because
  * the event was recalled or has begun already. Any thread. */
 bool evb_progress_begin(struct evb_progress *progress, uint64_t key);
 /* Undoes evb_progress_begin(), so that the event can be recalled. Any thread. */
 void evb_progress_return(struct evb_progress *progress, uint64_t key);
 /* The event is handled; unknown keys are ignored. True: the checkpoint has moved, for the first
- * time since it was read. Any thread. */
+ * time since it was read or was too far behind. Any thread. */
 bool evb_progress_complete(struct evb_progress *progress, uint64_t key);
 
 /* ---- the checkpoint ---- */

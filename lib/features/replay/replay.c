@@ -238,7 +238,9 @@ static int64_t room(void *user)
     if (evb_replay_is_over(replay) || !evb_partition_is_ready(replay->part))
         return 0;
     int64_t events = evb_sub_room(replay->sub, page_size(replay));
-    const struct evb_progress *progress = &replay->progress;
+    struct evb_progress *progress = &replay->progress;
+    if (evb_progress_is_too_far(progress))
+        events = 0;
     if (progress->checkpoints && progress->state == EVB_PROGRESS_ROLLED_BACK)
         return EVB_READER_PAGE_LEAST;
     return events == 0 && progress->checkpoints && !progress->confirmed ? 1 : events;

@@ -335,6 +335,28 @@ START_TEST(bad_arguments_are_refused)
 }
 END_TEST
 
+static int fail_three_times(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    handled++;
+    return evbus_event_attempt(event) <= 3 ? -1 : 0;
+}
+
+START_TEST(retry_in_place_follows_the_clock)
+{
+    static const char *const options[] = {"durable=d retries=forever",
+                                          "leader=l retries=3 deliver=workers"};
+    bus_subscribe(bus, "row", options[_i], fail_three_times, NULL);
+    advance(0);
+    bus_publish(bus, "row", NULL);
+    advance(0);
+    ck_assert_int_ge(handled, 1);
+    advance(7100); /* 1, 2 and 4 seconds */
+    ck_assert_int_eq(handled, 4);
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("memory://");
@@ -342,6 +364,7 @@ int main(int argc, char **argv)
     suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, job_is_retried_and_becomes_a_dead_letter);
+    tcase_add_loop_test(tests, retry_in_place_follows_the_clock, 0, 2);
     tcase_add_test(tests, store_is_shared_by_name_until_reset);
     tcase_add_test(tests, open_bus_survives_a_reset);
     tcase_add_loop_test(tests, outage_affects_one_store_and_loses_nothing, EVBUS_TEST_AWAY,

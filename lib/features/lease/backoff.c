@@ -1,0 +1,141 @@
+/*
+ * backoff.c - the timers of durable subscriptions and leaders with retries= (local/retrier.h), and
+ * what closing does with an event that waits for a retry. Loop only, except attaching.
+ */
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/err.h"
+#include "event/seen.h"
+#include "features/replay/replay_state.h"
+#include "local/retrier.h"
+
+/* A successor repeats the events that were handled beyond the checkpoint. */
+enum { LEAD_MOST = 10000 };
+
+struct backoff {
+    struct evb_retrier retrier;
+    struct evb_job job;   /* begins it */
+    struct evb_node node; /* in the bus's list, which holds a reference to the subscription */
+    struct evb_timer timer;
+};
+
+static struct backoff *backoff_of(const evbus_sub *sub) /* NULL: it does not retry in place */
+{
+    return sub->extra->retrier ? evb_container(sub->extra->retrier, struct backoff, retrier) : NULL;
+}
+
+static struct evb_node *backoffs_of(const struct evbus *bus)
+{
+    return bus->part[EVB_PART_backoff];
+}
+
+static void let_go(struct backoff *backoff)
+{
+    evb_retrier_interrupt(&backoff->retrier);
+    evb_timer_stop(&backoff->timer);
+    evb_list_remove(&backoff->node);
+    evb_sub_unref(backoff->retrier.sub);
+}
+
+static bool leave_to_successor(evbus_sub *sub, evbus_event *event)
+{
+    return sub->source == EVB_SOURCE_HISTORY &&
+           evb_progress_leave(&evb_replay_of(sub)->progress, evb_seen_key(event));
+}
+
+static void look_at(void *user)
+{
+    struct backoff *backoff = user;
+    const evbus_sub *sub = backoff->retrier.sub;
+    int64_t now_ms = evb_clock_mono_ms(), due_ms;
+    if (atomic_load(&sub->state) != EVB_SUB_LIVE)
+        let_go(backoff);
+    else if (!evb_bus_is_open(sub->keeper))
+        evb_retrier_close(&backoff->retrier, leave_to_successor);
+    else if ((due_ms = evb_retrier_resume(&backoff->retrier, now_ms)) < INT64_MAX)
+        evb_timer_within(&backoff->timer, due_ms - now_ms);
+}
+
+static void look(struct evbus *bus)
+{
+    EVB_LIST_EACH(backoffs_of(bus), node)
+        look_at(evb_container(node, struct backoff, node));
+}
+
+static bool close_backoffs(struct evbus *bus, enum evb_close_phase phase)
+{
+    bool any = false;
+    EVB_LIST_EACH(backoffs_of(bus), node) {
+        struct backoff *backoff = evb_container(node, struct backoff, node);
+        if (phase == EVB_CLOSE_DROP)
+            let_go(backoff);
+        else if (phase <= EVB_CLOSE_CALLS)
+            any = evb_retrier_close(&backoff->retrier, leave_to_successor) || any;
+    }
+    return phase != EVB_CLOSE_CALLS || !any;
+}
+
+static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
+{
+    struct evbus *bus = sub->keeper;
+    (void)pattern;
+    if (!evb_sub_options_retry_in_place(options))
+        return 0;
+    struct backoff *backoff = evb_calloc(1, sizeof *backoff);
+    if (!backoff)
+        return evb_fail_memory();
+    evb_retrier_init(&backoff->retrier, sub, options->retries,
+                     evb_config_number(bus->config, EVB_CFG_GROUP_RETRY_DELAY));
+    if (sub->source == EVB_SOURCE_HISTORY)
+        evb_replay_of(sub)->progress.lead_most = LEAD_MOST;
+    return evb_timer_init(&backoff->timer, &bus->loop, look_at, backoff);
+}
+
+static void detach(evbus_sub *sub)
+{
+    struct backoff *backoff = backoff_of(sub);
+    if (!backoff)
+        return;
+    evb_timer_fini(&backoff->timer);
+    evb_retrier_fini(&backoff->retrier);
+    evb_free(backoff);
+}
+
+/* The list takes the job's reference. */
+static void begin_job(struct evb_job *job)
+{
+    struct backoff *backoff = evb_container(job, struct backoff, job);
+    evb_list_push(backoffs_of(backoff->retrier.sub->keeper), &backoff->node);
+    look_at(backoff);
+}
+
+static void start(evbus_sub *sub)
+{
+    if (!backoff_of(sub))
+        return;
+    backoff_of(sub)->job.run = begin_job;
+    evb_sub_ref(sub);
+    if (!evb_bus_post(sub->keeper, &backoff_of(sub)->job))
+        evb_sub_unref(sub);
+}
+
+static void on_ended(evbus_sub *sub)
+{
+    if (backoff_of(sub))
+        evb_bus_progress(sub->keeper);
+}
+
+static int open_backoffs(struct evbus *bus)
+{
+    evb_list_init(backoffs_of(bus));
+    return 0;
+}
+
+const struct evb_feature evb_feature_backoff = {.state = sizeof(struct evb_node),
+                                                .open = open_backoffs,
+                                                .progress = look,
+                                                .close = close_backoffs,
+                                                .attach = attach,
+                                                .start = start,
+                                                .ended = on_ended,
+                                                .detach = detach};

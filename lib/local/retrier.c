@@ -1,0 +1,433 @@
+/* retrier.c - see retrier.h. */
+#include "local/retrier.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/drop.h"
+#include "base/err.h"
+#include "base/fork.h"
+#include "base/plural.h"
+#include "base/timer.h"
+#include "local/explicit.h"
+#include "local/follow_up.h"
+#include <limits.h>
+#include <stdio.h>
+
+enum {
+    REASON_TEXT = 120,
+    DETAIL_TEXT = 400,
+    ROUTINE_FAILURES = 2, /* of one event; only later ones deserve a warning */
+    NO_ROOM_MS = 50       /* the delay after a failure that does not count */
+};
+
+/* The attempts for one event. Each attempt has an alias of the event with an input of its own. */
+struct attempts {
+    struct evb_delivery delivery;
+    atomic_int refs; /* the events that have `delivery` */
+
+    /* fixed after init */
+    struct evb_retrier *retrier; /* references its subscription */
+    evbus_event *event;          /* borrowed from the aliases */
+
+    /* owned by the thread that calls the handler, or during the backoff by the loop */
+    evbus_event *next;          /* ref: the alias for the next attempt, once that is decided */
+    struct evb_lane_item *item; /* borrowed from the lanes; NULL: deliver=loop */
+    struct evb_node waiting;
+    int64_t due_ms;
+    unsigned interruptions; /* the subscription's count when the call began */
+    bool is_final;          /* the bus is closing, and no successor could get the event */
+
+    /* under the lock of `retrier` */
+    struct evb_node failing;
+    int failures;
+    bool is_open;             /* a handler function may complete the event */
+    struct evb_result answer; /* what it has completed it with */
+    char reason[REASON_TEXT];
+};
+
+static const struct evb_delivery_door door;
+
+/* NULL: the event is not retried. */
+static struct attempts *attempts_of(const evbus_event *event)
+{
+    if (!event->delivery || event->delivery->door != &door)
+        return NULL;
+    return evb_container(event->delivery, struct attempts, delivery);
+}
+
+/* ---- the event that the handler gets ---- */
+
+static bool is_inherited(const struct attempts *attempts)
+{
+    return attempts->retrier->sub->generation != evb_fork_generation();
+}
+
+static void stop_failing(struct attempts *attempts)
+{
+    pthread_mutex_lock(&attempts->retrier->lock);
+    evb_list_remove(&attempts->failing);
+    pthread_mutex_unlock(&attempts->retrier->lock);
+}
+
+/* Lock held. */
+static void set_reason(struct attempts *attempts, const char *reason)
+{
+    if (reason != attempts->reason)
+        snprintf(attempts->reason, sizeof attempts->reason, "%s", reason ? reason : "");
+    for (char *at = attempts->reason; *at; at++)
+        *at = (unsigned char)*at < ' ' || (unsigned char)*at > '~' ? '?' : *at;
+}
+
+static int answer(evbus_event *event, const struct evb_result *result)
+{
+    struct attempts *attempts = attempts_of(event);
+    if (is_inherited(attempts))
+        return evb_fail(EVBUS_EFORK, "the event was delivered to the parent process");
+    pthread_mutex_lock(&attempts->retrier->lock);
+    bool was_open = attempts->is_open;
+    attempts->is_open = false;
+    if (was_open) {
+        set_reason(attempts, result->reason);
+        attempts->answer = *result;
+        attempts->answer.reason = attempts->reason;
+    }
+    pthread_mutex_unlock(&attempts->retrier->lock);
+    return was_open ? 0 : evb_fail(EVBUS_ENOENT, "the event has been completed already");
+}
+
+static void gone(struct evb_delivery *delivery)
+{
+    struct attempts *attempts = evb_container(delivery, struct attempts, delivery);
+    evbus_sub *sub = attempts->retrier->sub;
+    if (is_inherited(attempts) || atomic_fetch_sub(&attempts->refs, 1) != 1)
+        return;
+    stop_failing(attempts);
+    evb_free(attempts);
+    evb_sub_unref(sub);
+}
+
+static const struct evb_delivery_door door = {NULL, answer, gone};
+
+static evbus_event *share(struct attempts *attempts, evbus_event *alias)
+{
+    atomic_fetch_add(&attempts->refs, 1);
+    alias->delivery = &attempts->delivery;
+    return alias;
+}
+
+static evbus_event *wrap(evbus_sub *sub, evbus_event *event)
+{
+    if (evb_event_is_request(event))
+        return event;
+    struct attempts *attempts = evb_calloc(1, sizeof *attempts);
+    evbus_event *alias = attempts ? evb_event_alias(event) : NULL;
+    if (alias) {
+        attempts->delivery = (struct evb_delivery){.door = &door, .attempt = 1};
+        attempts->retrier = sub->extra->retrier;
+        attempts->event = event;
+        evb_list_init(&attempts->failing);
+        evb_sub_ref(sub);
+        share(attempts, alias)->size = event->size;
+    } else {
+        evb_free(attempts);
+    }
+    evbus_event_unref(event);
+    return alias;
+}
+
+/* What the failed attempt has published must not affect the next one. NULL: no memory. */
+static evbus_event *alias_with_new_input(struct attempts *attempts)
+{
+    const struct evb_input *first = evb_event_input(attempts->event);
+    evbus_event *alias = first ? evb_event_alias(attempts->event) : NULL;
+    if (!alias)
+        return NULL;
+    evb_input_unref(alias->input);
+    if (!evb_input_attach(alias, first->sub)) {
+        evbus_event_unref(alias);
+        return NULL;
+    }
+    alias->input->term = first->term;
+    alias->size = attempts->event->size;
+    return share(attempts, alias);
+}
+
+/* ---- a call ---- */
+
+static bool has_retry(const struct attempts *attempts)
+{
+    return attempts->delivery.attempt <= attempts->retrier->most && !attempts->is_final;
+}
+
+static void prepare_call(const struct evb_call *call)
+{
+    struct attempts *attempts = attempts_of(call->event);
+    if (attempts)
+        attempts->interruptions = atomic_load(&attempts->retrier->interruptions);
+}
+
+static void begin_call(struct evb_call *call)
+{
+    struct attempts *attempts = attempts_of(call->event);
+    if (!attempts)
+        return;
+    if (call->view && !call->view->delivery)
+        share(attempts, call->view);
+    atomic_store(&attempts->delivery.repeats, has_retry(attempts));
+    pthread_mutex_lock(&attempts->retrier->lock);
+    attempts->is_open = !call->sub->extra->explicit;
+    attempts->answer.answer = EVB_ANSWER_NONE;
+    pthread_mutex_unlock(&attempts->retrier->lock);
+}
+
+static void cancel_call(const struct evb_call *call)
+{
+    if (attempts_of(call->event))
+        stop_failing(attempts_of(call->event));
+}
+
+static void take_answer(const struct evb_call *call, struct evb_result *result)
+{
+    struct attempts *attempts = attempts_of(call->event);
+    if (!attempts)
+        return;
+    pthread_mutex_lock(&attempts->retrier->lock);
+    attempts->is_open = false;
+    if (attempts->answer.answer != EVB_ANSWER_NONE)
+        *result = attempts->answer;
+    pthread_mutex_unlock(&attempts->retrier->lock);
+}
+
+/* Lock held. */
+static void describe(const struct attempts *attempts, char *text, size_t room)
+{
+    const evbus_event *event = attempts->event;
+    snprintf(text, room, "event %.64s of type %.128s has failed %d %s%s%s", evbus_event_id(event),
+             event->type.ptr, attempts->failures, evb_plural(attempts->failures, "time", "times"),
+             attempts->reason[0] ? ": " : "", attempts->reason);
+}
+
+static void note_failure(struct attempts *attempts, const char *reason, bool is_retried)
+{
+    struct evb_retrier *retrier = attempts->retrier;
+    char detail[DETAIL_TEXT];
+    pthread_mutex_lock(&retrier->lock);
+    int failures = attempts->failures = attempts->delivery.attempt;
+    set_reason(attempts, reason);
+    describe(attempts, detail, sizeof detail);
+    if (is_retried && evb_list_empty(&attempts->failing))
+        evb_list_push(&retrier->failing, &attempts->failing);
+    pthread_mutex_unlock(&retrier->lock);
+    enum evb_drop_cause cause = !is_retried                   ? EVB_DROP_SKIPPED
+                                : failures > ROUTINE_FAILURES ? EVB_DROP_STILL_FAILING
+                                                              : EVB_DROP_JOB_RETRIED;
+    evb_drop(retrier->sub->metrics,
+             &(struct evb_drop){cause, 1, .counted = true, .detail = detail, .sub = retrier->sub});
+}
+
+/* Whether the handler has failed only because a publish call found no room. */
+static bool is_short_of_room(struct evb_input *input, const struct evb_result *result)
+{
+    evb_input_note_result(input, result);
+    return input && atomic_load(&input->refused) > 0 && atomic_load(&input->overflowed) &&
+           !result->permanent;
+}
+
+static void ignore_follow_ups(struct evb_input *input, bool safe)
+{
+    (void)input, (void)safe;
+}
+
+/* Returns the delay before the next attempt, or -1 if there is none. */
+static int64_t judge_failure(struct attempts *attempts, struct evb_call *call,
+                             const struct evb_result *result)
+{
+    int attempt = attempts->delivery.attempt;
+    if (!attempts->is_final && is_short_of_room(evb_event_input(call->event), result)) {
+        evb_input_await(evb_event_input(call->event), ignore_follow_ups); /* for flow control */
+        call->outcome = EVB_ANSWER_NOT_CALLED;
+        return NO_ROOM_MS;
+    }
+    bool is_retried = has_retry(attempts) && !result->permanent;
+    note_failure(attempts, result->reason, is_retried);
+    if (!is_retried)
+        return -1;
+    attempts->delivery.attempt += attempt < INT_MAX;
+    return result->delay_ms >= 0 ? result->delay_ms
+                                 : evb_backoff_retry_ms(attempts->retrier->delay_ms, attempt);
+}
+
+static bool end_call(struct evb_call *call, const struct evb_result *result)
+{
+    struct attempts *attempts = attempts_of(call->event);
+    bool failed = result->answer == EVB_ANSWER_FAILED;
+    bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
+    if (!attempts && failed)
+        evb_drop(call->sub->metrics,
+                 &(struct evb_drop){EVB_DROP_SKIPPED, 1, .counted = true,
+                                    .detail = "polls and requests are not retried",
+                                    .sub = call->sub});
+    if (!attempts || (returned && call->sub->extra->explicit)) /* explicit.c puts that back */
+        return false;
+    int64_t delay_ms = failed                            ? judge_failure(attempts, call, result)
+                       : returned && !attempts->is_final ? 0
+                                                         : -1;
+    if (delay_ms < 0) {
+        stop_failing(attempts);
+        return false;
+    }
+    attempts->due_ms = evb_clock_mono_ms() + delay_ms;
+    attempts->next = alias_with_new_input(attempts);
+    if (attempts->next)
+        evb_input_close(evb_event_input(call->event));
+    else
+        attempts->next = evbus_event_ref(call->event);
+    return true;
+}
+
+/* ---- the backoff ---- */
+
+/* The subscription's lock is held. */
+static void begin_backoff(struct attempts *attempts, struct evb_lane_item *item)
+{
+    struct evb_retrier *retrier = attempts->retrier;
+    if (attempts->interruptions != atomic_load(&retrier->interruptions))
+        attempts->due_ms = 0;
+    if (attempts->due_ms < retrier->due_ms)
+        retrier->due_ms = attempts->due_ms;
+    attempts->item = item;
+    evb_list_push(&retrier->waiting, &attempts->waiting);
+    if (item)
+        evb_lanes_hold(retrier->sub->lanes, item, attempts->next);
+    else
+        retrier->sub->backlog->is_held = true;
+}
+
+static bool keep(evbus_sub *sub, evbus_event *event, struct evb_lane_item *item)
+{
+    struct attempts *attempts = attempts_of(event);
+    evbus_event *next = attempts ? attempts->next : NULL;
+    if (!next)
+        return false;
+    pthread_mutex_lock(&sub->lock);
+    bool is_live = atomic_load(&sub->state) == EVB_SUB_LIVE;
+    if (is_live)
+        begin_backoff(attempts, item);
+    pthread_mutex_unlock(&sub->lock);
+    if (is_live) {
+        sub->roomy(sub->keeper);
+    } else {
+        attempts->next = NULL;
+        evbus_event_unref(next);
+    }
+    return is_live;
+}
+
+/* The event is next among those of its key. It may be freed before this returns. */
+static void end_backoff(struct attempts *attempts)
+{
+    evbus_sub *sub = attempts->retrier->sub;
+    struct evb_lane_item *item = attempts->item;
+    evbus_event *next = attempts->next;
+    attempts->next = NULL;
+    pthread_mutex_lock(&sub->lock);
+    if (item) {
+        evb_lanes_resume(sub->lanes, item);
+    } else {
+        sub->backlog->retried = next;
+        sub->backlog->is_held = false;
+    }
+    pthread_mutex_unlock(&sub->lock);
+    if (!item)
+        evb_loop_post(sub->loop, &sub->backlog->job);
+}
+
+/* Moves the events that are due to `due`, newest first, which the lanes can insert fastest. Returns
+ * the time of the next one. */
+static int64_t take_due(struct evb_retrier *retrier, int64_t now_ms, struct evb_node *due)
+{
+    evb_list_init(due);
+    pthread_mutex_lock(&retrier->sub->lock);
+    if (retrier->due_ms <= now_ms) {
+        retrier->due_ms = INT64_MAX;
+        EVB_LIST_EACH(&retrier->waiting, node) {
+            int64_t due_ms = evb_container(node, struct attempts, waiting)->due_ms;
+            if (due_ms <= now_ms) {
+                evb_list_remove(node);
+                evb_list_insert(due->next, node);
+            } else if (due_ms < retrier->due_ms) {
+                retrier->due_ms = due_ms;
+            }
+        }
+    }
+    int64_t next_ms = retrier->due_ms;
+    pthread_mutex_unlock(&retrier->sub->lock);
+    return next_ms;
+}
+
+static void end_backoffs(evbus_sub *sub, struct evb_node *due)
+{
+    if (evb_list_empty(due))
+        return;
+    EVB_LIST_EACH(due, node)
+        end_backoff(evb_container(node, struct attempts, waiting));
+    if (sub->extra->explicit && atomic_load(&sub->state) == EVB_SUB_ENDED)
+        evb_explicit_clear(sub);
+    else if (sub->lanes)
+        evb_sub_recruit(sub);
+}
+
+void evb_retrier_init(struct evb_retrier *retrier, evbus_sub *sub, int64_t most, int64_t delay_ms)
+{
+    static const struct evb_retry_hooks hooks = {wrap,        prepare_call, begin_call, cancel_call,
+                                                 take_answer, end_call,     keep};
+    *retrier =
+        (struct evb_retrier){.sub = sub, .most = most, .delay_ms = delay_ms, .due_ms = INT64_MAX};
+    evb_list_init(&retrier->waiting);
+    evb_list_init(&retrier->failing);
+    pthread_mutex_init(&retrier->lock, NULL);
+    sub->extra->retry = &hooks;
+    sub->extra->retrier = retrier;
+}
+
+void evb_retrier_fini(struct evb_retrier *retrier)
+{
+    pthread_mutex_destroy(&retrier->lock);
+}
+
+int64_t evb_retrier_resume(struct evb_retrier *retrier, int64_t now_ms)
+{
+    struct evb_node due;
+    int64_t next_ms = take_due(retrier, now_ms, &due);
+    end_backoffs(retrier->sub, &due);
+    return next_ms;
+}
+
+void evb_retrier_interrupt(struct evb_retrier *retrier)
+{
+    atomic_fetch_add(&retrier->interruptions, 1);
+    evb_retrier_resume(retrier, INT64_MAX);
+}
+
+bool evb_retrier_close(struct evb_retrier *retrier,
+                       bool (*leave)(evbus_sub *sub, evbus_event *event))
+{
+    struct evb_node due;
+    take_due(retrier, INT64_MAX, &due);
+    bool any = !evb_list_empty(&due);
+    EVB_LIST_EACH(&due, node) {
+        struct attempts *attempts = evb_container(node, struct attempts, waiting);
+        attempts->is_final = !leave(retrier->sub, attempts->next);
+    }
+    end_backoffs(retrier->sub, &due);
+    return any;
+}
+
+bool evb_retrier_describe(struct evb_retrier *retrier, char *text, size_t room)
+{
+    pthread_mutex_lock(&retrier->lock);
+    bool any = !evb_list_empty(&retrier->failing);
+    if (any)
+        describe(evb_container(retrier->failing.next, struct attempts, failing), text, room);
+    pthread_mutex_unlock(&retrier->lock);
+    return any;
+}

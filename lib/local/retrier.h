@@ -1,0 +1,45 @@
+/*
+ * retrier.h - retries in place, for a durable subscription or leader with retries=. A failed event
+ * keeps its place in the backlog, so later events of its key wait for it, but it holds no thread.
+ * Its stages (call.h) see a call that has not happened. features/lease/backoff.c decides when the
+ * wait ends. Any thread, unless noted. Locks: the subscription's, and a leaf of its own.
+ */
+#ifndef EVB_RETRIER_H
+#define EVB_RETRIER_H
+#include "local/call.h"
+
+struct evb_retrier {
+    /* fixed after init */
+    evbus_sub *sub;   /* borrowed: it owns this struct */
+    int64_t most;     /* retries of one event */
+    int64_t delay_ms; /* before the first one */
+
+    atomic_uint interruptions; /* calls of evb_retrier_interrupt() */
+
+    /* under the subscription's lock */
+    struct evb_node waiting; /* events in their backoff */
+    int64_t due_ms;          /* monotonic: the earliest end of a backoff; INT64_MAX: none */
+
+    /* under lock */
+    pthread_mutex_t lock;
+    struct evb_node failing; /* events that have failed and are not finished, oldest first */
+};
+
+/* Installs it in the subscription, before the first event. */
+void evb_retrier_init(struct evb_retrier *retrier, evbus_sub *sub, int64_t most, int64_t delay_ms);
+void evb_retrier_fini(struct evb_retrier *retrier);
+
+/* Ends the backoffs that are due. Returns the monotonic time of the next; INT64_MAX: none. Loop
+ * only, like the next two. */
+int64_t evb_retrier_resume(struct evb_retrier *retrier, int64_t now_ms);
+/* Ends all backoffs, including those that the running calls would begin. */
+void evb_retrier_interrupt(struct evb_retrier *retrier);
+/* Ends all backoffs for closing. An event gets one last attempt unless leave() returns true, in
+ * which case a stage must refuse it. False: there were none. */
+bool evb_retrier_close(struct evb_retrier *retrier,
+                       bool (*leave)(evbus_sub *sub, evbus_event *event));
+
+/* Describes the event that has been failing the longest. False: there is none. */
+bool evb_retrier_describe(struct evb_retrier *retrier, char *text, size_t room);
+
+#endif

@@ -1,0 +1,556 @@
+/* it_retries.c - durable subscriptions and leaders with retries=. */
+#include "harness/bus.h"
+#include "harness/cluster.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include "local/sub.h"
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 20000, CALLS_MOST = 64 };
+
+struct kind {
+    const char *options;
+    bool pulls;
+};
+
+static const struct kind kinds[] = {
+    {"durable=p", false},
+    {"leader=p", false},
+    {"durable=p deliver=workers", false},
+    {"leader=p deliver=workers", false},
+    {"durable=p ack=explicit batch=16", true},
+    {"leader=p ack=explicit concurrency=4", true},
+};
+enum { KINDS = sizeof kinds / sizeof *kinds };
+
+struct process {
+    evbus *bus;
+    evbus_sub *sub;
+    evbus_queue *queue;
+    pthread_t consumer;
+    atomic_int calls, skip_warnings;
+};
+
+static struct server *server;
+static const char *url, *sharding;
+static evbus *publisher;
+static int (*work)(evbus_event *event);
+static atomic_int failures, written, duplicates, out_of_order, failing_number;
+
+static int number_of(const evbus_event *event)
+{
+    return (int)strtol(evbus_event_data(event, NULL), NULL, 10);
+}
+
+/* A projection of the events 1, 2, 3 and so on. Its database fails at `failing_number`. */
+static int project(evbus_event *event)
+{
+    if (number_of(event) == failing_number) {
+        failures++;
+        return -1;
+    }
+    out_of_order += number_of(event) > written + 1;
+    ++*(number_of(event) <= written ? &duplicates : &written);
+    return 0;
+}
+
+static int handle(evbus_sub *sub, evbus_event *event, void *user)
+{
+    struct process *process = user;
+    (void)sub;
+    process->calls++;
+    return work(event);
+}
+
+static void *consume(void *user)
+{
+    struct process *process = user;
+    for (evbus_event *event; evbus_queue_next(process->queue, -1, &event, NULL) == 1;) {
+        if (!strcmp(evbus_event_type(event), "row") && handle(NULL, event, process) != 0)
+            evbus_event_fail(event, -1, "no database");
+        evbus_events_finish(&event, 1);
+    }
+    return NULL;
+}
+
+static void on_log(int level, const char *line, void *user)
+{
+    struct process *process = user;
+    process->skip_warnings += level == EVBUS_LOG_WARNING && strstr(line, "skipped after a failure");
+}
+
+static evbus *open_bus(const char *delay, const char *ttl)
+{
+    evbus *bus = bus_with("redis.url", url, "cluster.sharding", sharding, "group.retry.delay",
+                          delay, "lease.ttl", ttl, "workers", "2", NULL);
+    expect_connected(bus, SOON);
+    return bus;
+}
+
+static void begin_at(const char *address, const char *shards)
+{
+    url = address;
+    sharding = shards;
+    work = project;
+    publisher = open_bus("1s", "1h");
+}
+
+static void begin(void)
+{
+    server = server_start(NULL);
+    begin_at(server->url, server_sharding());
+}
+
+static void end(void)
+{
+    bus_end(publisher);
+    if (server)
+        server_free(server);
+}
+
+static void subscribe(struct process *process, const struct kind *kind, const char *more)
+{
+    char options[200];
+    snprintf(options, sizeof options, "%s from=all %s", kind->options, more);
+    evbus_set_log(process->bus, EVBUS_LOG_WARNING, on_log, process);
+    if (kind->pulls) {
+        process->queue = evbus_queue_open(process->bus, NULL);
+        ck_assert_int_eq(pthread_create(&process->consumer, NULL, consume, process), 0);
+    }
+    process->sub = kind->pulls ? evbus_queue_subscribe(process->queue, "row", options, 0)
+                               : evbus_subscribe(process->bus, "row", options, handle, process);
+    ck_assert_msg(process->sub, "%s", evbus_last_error());
+}
+
+static void start(struct process *process, const struct kind *kind, const char *more,
+                  const char *delay)
+{
+    *process = (struct process){.bus = open_bus(delay, "1h")};
+    subscribe(process, kind, more);
+}
+
+static void stop(struct process *process)
+{
+    ck_assert_msg(evbus_close(process->bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    if (process->queue)
+        pthread_join(process->consumer, NULL);
+    if (process->sub)
+        evbus_unsubscribe(process->sub);
+    evbus_queue_free(process->queue);
+    bus_end(process->bus);
+}
+
+static void publish_on(evbus *bus, int number, const char *key, int flags)
+{
+    char text[16];
+    snprintf(text, sizeof text, "%d", number);
+    evbus_event *event = evbus_event_new("row");
+    evbus_event_set_json(event, text, strlen(text));
+    evbus_event_set_id(event, text);
+    evbus_event_set_attr(event, "key", key);
+    ck_assert_int_ge(evbus_publish_event(bus, event, flags), 0);
+    evbus_event_unref(event);
+}
+
+static void publish(int first, int last, const char *key)
+{
+    for (int number = first; number <= last; number++)
+        publish_on(publisher, number, key, 0);
+    ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
+}
+
+static bool names_event_3(void *bus)
+{
+    char *health = evbus_health_json(bus);
+    bool names = strstr(health, "\"degraded\"") && strstr(health, "event 3 of type row has failed");
+    evbus_string_free(health);
+    return names;
+}
+
+/* ---- a projection ---- */
+
+static void redeploy_during_failure(const struct kind *kind)
+{
+    struct process old, new;
+    failing_number = 3;
+    start(&old, kind, "retries=forever", "1h");
+    publish(1, 20, "a");
+    ck_assert(until(names_event_3, old.bus, SOON));
+    ck_assert_int_eq(evbus_sub_wait(old.sub, suite_patience(SOON)), 0);
+    start(&new, kind, "retries=forever", "1ms");
+    stop(&old);
+    ck_assert_int_eq(old.calls, 3);
+    publish(21, 40, "a");
+    expect_count(&failures, 5, SOON);
+    ck_assert_int_eq(written, 2);
+    failing_number = 0;
+    expect_count(&written, 40, SOON);
+    expect_stat(new.bus, "healthy", 1, SOON);
+    ck_assert_int_eq(evbus_sub_stat(new.sub, "failed"), failures - 1);
+    stop(&new);
+    ck_assert_int_eq(out_of_order + duplicates, 0);
+}
+
+START_TEST(redeployed_projection_ends_complete_and_in_order)
+{
+    begin();
+    redeploy_during_failure(&kinds[_i]);
+    end();
+}
+END_TEST
+
+START_TEST(projection_in_a_cluster)
+{
+    struct cluster cluster;
+    cluster_start(&cluster, 3, false);
+    begin_at(cluster.url, "yes");
+    redeploy_during_failure(&kinds[_i]);
+    end();
+    cluster_free(&cluster);
+}
+END_TEST
+
+/* ---- attempts ---- */
+
+static char story[CALLS_MOST * 8];
+
+/* Event 1 always fails, event 2 is rejected, and event 3 is returned once. */
+static int narrate(evbus_event *event)
+{
+    static bool has_returned;
+    int number = number_of(event);
+    snprintf(story + strlen(story), 8, "%d.%d%s ", number, evbus_event_attempt(event),
+             evbus_event_is_last_attempt(event) ? "!" : "");
+    if (number == 2)
+        ck_assert_int_eq(evbus_event_reject(event, "invalid"), 0);
+    if (number == 3 && !has_returned)
+        has_returned = evbus_event_return(event) == 0;
+    written += number == 4;
+    return number == 1 ? -1 : 0;
+}
+
+START_TEST(event_is_skipped_after_its_last_retry_or_a_rejection)
+{
+    struct process process;
+    begin();
+    work = narrate;
+    start(&process, &kinds[_i], "retries=2", "1ms");
+    publish(1, 4, "a");
+    expect_count(&written, 1, SOON);
+    expect_count(&process.skip_warnings, 1, SOON);
+    expect_stat(process.bus, "healthy", 1, SOON);
+    ck_assert_int_eq(evbus_stat(process.bus, "failed"), 4);
+    stop(&process);
+    start(&process, &kinds[_i], "retries=0", "1ms");
+    publish(4, 4, "a");
+    expect_count(&written, 2, SOON);
+    stop(&process);
+    ck_assert_str_eq(story, "1.1 1.2 1.3! 2.1 3.1 3.1 4.1 4.1! ");
+    end();
+}
+END_TEST
+
+static int fail_at_number(evbus_event *event)
+{
+    bool fails = number_of(event) == failing_number;
+    ++*(fails ? &failures : &written);
+    return fails ? -1 : 0;
+}
+
+static int fail_first_attempt(evbus_event *event)
+{
+    if (evbus_event_attempt(event) == 1 && number_of(event) == 1)
+        return evbus_event_fail(event, 1, NULL);
+    return project(event);
+}
+
+START_TEST(handler_chooses_the_delay)
+{
+    struct process process;
+    begin();
+    work = fail_first_attempt;
+    start(&process, &kinds[_i], "retries=1", "1h");
+    publish(1, 2, "a");
+    expect_count(&written, 2, SOON);
+    stop(&process);
+    ck_assert_int_eq(out_of_order, 0);
+    end();
+}
+END_TEST
+
+static evbus *target;
+
+/* The follow-ups of event 2 do not fit the outbox beside those of event 1. */
+static int publish_follow_ups(evbus_event *event)
+{
+    int rc = 0;
+    for (int i = 0; rc >= 0 && i < (number_of(event) == 2 ? 15 : 9); i++) {
+        evbus_event *follow_up = evbus_event_new("follow.up");
+        evbus_event_set_input(follow_up, event);
+        rc = evbus_publish_event(target, follow_up, 0);
+        evbus_event_unref(follow_up);
+    }
+    failures += rc < 0;
+    return rc < 0 ? rc : project(event);
+}
+
+START_TEST(lack_of_room_uses_no_retry)
+{
+    struct process process;
+    struct server *far = server_plan(false, "");
+    begin();
+    work = publish_follow_ups;
+    target = server_bus(far, "bus.mode", "hybrid", "reconnect.backoff.max", "100ms",
+                        "outbox.events", "20", "outbox.full", "reject", NULL);
+    start(&process, &kinds[_i], "retries=0", "1h");
+    publish(1, 3, "a");
+    expect_count(&failures, 1, SOON);
+    server_run(far);
+    expect_count(&written, 3, SOON);
+    stop(&process);
+    ck_assert_int_eq(out_of_order + duplicates, 0);
+    ck_assert_int_eq(process.skip_warnings, 0);
+    bus_end(target);
+    server_free(far);
+    end();
+}
+END_TEST
+
+START_TEST(other_keys_continue_for_a_bounded_number_of_events)
+{
+    static const struct kind keyed[] = {{"durable=p deliver=workers key=attr:key", false},
+                                        {"leader=p ack=explicit concurrency=2 key=attr:key", true}};
+    enum { LEAD = 10000, EVENTS = LEAD + 500 };
+    struct process process;
+    begin();
+    work = fail_at_number;
+    failing_number = 1;
+    start(&process, &keyed[_i], "retries=forever", "1ms");
+    publish(1, 2, "held");
+    publish(3, EVENTS, "free");
+    expect_count(&written, LEAD - 2, 3 * SOON);
+    ck_assert(!watch_count(&written, LEAD - 1, 100));
+    failing_number = 0;
+    expect_count(&written, EVENTS, 3 * SOON);
+    stop(&process);
+    ck_assert_int_eq(written, EVENTS);
+    end();
+}
+END_TEST
+
+static int fail_always(evbus_event *event)
+{
+    (void)event;
+    failures++;
+    return -1;
+}
+
+static void ignore_reply(evbus_event *reply, int error, void *user)
+{
+    (void)reply, (void)error, (void)user;
+}
+
+START_TEST(polls_and_requests_are_not_retried)
+{
+    struct process process;
+    begin();
+    work = fail_always;
+    start(&process, &kinds[1], _i ? "retries=forever poll=10ms when=always" : "retries=forever",
+          "1h");
+    ck_assert_int_eq(evbus_sub_wait(process.sub, suite_patience(SOON)), 0);
+    for (int i = 0; !_i && i < 2; i++) {
+        evbus_event *request = evbus_event_new("row");
+        ck_assert_int_ge(evbus_request_async(publisher, request, NULL, ignore_reply, NULL), 0);
+        evbus_event_unref(request);
+    }
+    expect_count(&failures, 2, SOON);
+    bus_end(publisher); /* which ends its requests */
+    publisher = NULL;
+    stop(&process);
+    end();
+}
+END_TEST
+
+/* ---- the end of the lease and of the subscription ---- */
+
+static atomic_int blocked, released;
+
+static int block_loop(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    blocked = 1;
+    until_count(&released, 1, 4 * SOON);
+    return 0;
+}
+
+static void lose_lease_during_backoff(struct process *process, const struct kind *kind)
+{
+    failing_number = 3;
+    *process = (struct process){.bus = open_bus("1h", "1s")};
+    subscribe(process, kind, "retries=forever");
+    publish(1, 10, "a");
+    ck_assert(until(names_event_3, process->bus, SOON));
+    bus_subscribe(process->bus, "block", "scope=local", block_loop, NULL);
+    bus_publish(process->bus, "block", NULL);
+    expect_count(&blocked, 1, SOON);
+    failing_number = 0;
+}
+
+START_TEST(former_holder_does_not_retry)
+{
+    struct process old, new;
+    begin();
+    lose_lease_during_backoff(&old, &kinds[_i]);
+    start(&new, &kinds[_i], "retries=forever", "1h");
+    expect_count(&written, 10, SOON);
+    int calls = old.calls;
+    if (_i < KINDS / 2) /* the former holder finds the lease either free or taken */
+        stop(&new);
+    released = 1;
+    expect_stat(old.bus, "healthy", 1, SOON);
+    if (_i >= KINDS / 2)
+        stop(&new);
+    publish(11, 11, "a");
+    expect_count(&written, 11, SOON);
+    stop(&old);
+    ck_assert_int_eq(old.calls, calls + 1);
+    ck_assert_int_eq(out_of_order, 0);
+    end();
+}
+END_TEST
+
+START_TEST(holder_resumes_in_order_after_its_lease_has_expired)
+{
+    struct process process;
+    begin();
+    lose_lease_during_backoff(&process, &kinds[_i]);
+    for (int64_t expiry_us = now_us() + 1100000; now_us() < expiry_us;)
+        nap_us(10000);
+    released = 1;
+    expect_count(&written, 10, SOON);
+    stop(&process);
+    ck_assert_int_eq(out_of_order + duplicates, 0);
+    end();
+}
+END_TEST
+
+START_TEST(unsubscribing_leaves_the_event_to_the_successor)
+{
+    struct process old, new;
+    begin();
+    failing_number = 3;
+    start(&old, &kinds[_i], "retries=forever", "1h");
+    publish(1, 10, "a");
+    ck_assert(until(names_event_3, old.bus, SOON));
+    evbus_unsubscribe(old.sub);
+    old.sub = NULL;
+    failing_number = 0;
+    start(&new, &kinds[_i], "", "1h");
+    expect_count(&written, 10, SOON);
+    stop(&old);
+    stop(&new);
+    ck_assert_int_eq(out_of_order, 0);
+    end();
+}
+END_TEST
+
+static bool has_one_reference(void *sub)
+{
+    return ((evbus_sub *)sub)->refs == 1;
+}
+
+START_TEST(bus_can_be_freed_during_a_backoff)
+{
+    struct process process;
+    begin();
+    failing_number = 3;
+    start(&process, &kinds[_i], "retries=forever", "1h");
+    publish(1, 10, "a");
+    ck_assert(until(names_event_3, process.bus, SOON));
+    bus_end(process.bus);
+    if (process.queue)
+        pthread_join(process.consumer, NULL);
+    evbus_queue_free(process.queue);
+    ck_assert(until(has_one_reference, process.sub, SOON));
+    evbus_unsubscribe(process.sub);
+    end();
+}
+END_TEST
+
+START_TEST(unstored_event_gets_a_last_attempt_at_close)
+{
+    struct process process;
+    begin();
+    work = fail_at_number;
+    failing_number = 3;
+    start(&process, &kinds[_i], "retries=forever", "1h");
+    ck_assert_int_eq(evbus_sub_wait(process.sub, suite_patience(SOON)), 0);
+    publish_on(process.bus, 3, "a", EVBUS_LOCAL_ONLY);
+    publish_on(process.bus, 4, "a", EVBUS_LOCAL_ONLY);
+    ck_assert(until(names_event_3, process.bus, SOON));
+    stop(&process);
+    ck_assert_int_eq(failures, 2);
+    ck_assert_int_eq(written, 1);
+    ck_assert_int_eq(process.skip_warnings, 1);
+    end();
+}
+END_TEST
+
+/* ---- options ---- */
+
+static const struct {
+    const char *options, *error;
+    bool pulls;
+} refused[] = {
+    {"retries=1", "needs group=NAME, durable=NAME or leader=NAME", false},
+    {"durable=p claim=c retries=1", "retries with claim", false},
+    {"group=g retries=forever", "retries=forever with group", false},
+    {"durable=p retries=1 deliver=inline", "retries with deliver=inline", false},
+    {"durable=p retries=-1", "or forever", false},
+    {"durable=p retries=always", "or forever", false},
+    {"durable=p retries=1", "needs ack=explicit", true},
+};
+
+START_TEST(option_is_refused)
+{
+    begin();
+    evbus_queue *queue = evbus_queue_open(publisher, NULL);
+    const char *options = refused[_i].options;
+    ck_assert_ptr_null(refused[_i].pulls
+                           ? evbus_queue_subscribe(queue, "row", options, 0)
+                           : evbus_subscribe(publisher, "row", options, handle, NULL));
+    ck_assert_msg(strstr(evbus_last_error(), refused[_i].error), "%s", evbus_last_error());
+    evbus_queue_free(queue);
+    end();
+}
+END_TEST
+
+static void add(Suite *suite, const char *name, const TTest *test, int count)
+{
+    TCase *tcase = tcase_create(name);
+    suite_set_timeout(tcase, 120);
+    tcase_add_loop_test(tcase, test, 0, count);
+    suite_add_tcase(suite, tcase);
+}
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("retries");
+    add(suite, "redeploy", redeployed_projection_ends_complete_and_in_order, KINDS);
+    add(suite, "cluster", projection_in_a_cluster, 2);
+    add(suite, "skip", event_is_skipped_after_its_last_retry_or_a_rejection, KINDS);
+    add(suite, "delay", handler_chooses_the_delay, 2);
+    add(suite, "no_room", lack_of_room_uses_no_retry, KINDS);
+    add(suite, "lead", other_keys_continue_for_a_bounded_number_of_events, 2);
+    add(suite, "not_retried", polls_and_requests_are_not_retried, 2);
+    add(suite, "takeover", former_holder_does_not_retry, KINDS);
+    add(suite, "expiry", holder_resumes_in_order_after_its_lease_has_expired, KINDS);
+    add(suite, "unsubscribe", unsubscribing_leaves_the_event_to_the_successor, KINDS);
+    add(suite, "free", bus_can_be_freed_during_a_backoff, KINDS);
+    add(suite, "unstored", unstored_event_gets_a_last_attempt_at_close, KINDS);
+    add(suite, "options", option_is_refused, sizeof refused / sizeof *refused);
+    return suite_run(suite, argc, argv);
+}
