@@ -115,6 +115,7 @@ static const struct {
     {{"config", "dupm"}, "did you mean \"dump\"?"},
     {{"sub", "--gruop", "g", "a"}, "did you mean \"--group\"?"},
     {{"sub", "--group=g", "--durable=d", "a"}, "cannot be combined"},
+    {{"sub", "--retries=1", "a"}, "requires --durable or --group"},
     {{"sub", "--durable=d", "a", "b"}, "one PATTERN"},
     {{"pub", "--envelope", "a"}, "cannot be combined"},
     {{"pub", "--id=1", "-l", "a"}, "cannot be combined"},
@@ -799,6 +800,18 @@ START_TEST(unhandled_events_are_kept)
 }
 END_TEST
 
+START_TEST(durable_subscription_retries_in_place)
+{
+    make_backlog("--durable=d", "x.*", "1\n2\n");
+    setenv("EVBUS_GROUP_RETRY_DELAY", "1ms", 1);
+    expect_end(start(NULL, "sub", "--durable=d", "--retries=forever", "-C3", "--exec",
+                     "echo failing; exit 3", "x.*", NULL),
+               1, "failing\nfailing\nfailing\n", "status 3");
+    expect_end(start(NULL, "sub", "--durable=d", "-C2", "--format=%d", "x.*", NULL), 0, "1\n2\n",
+               "");
+}
+END_TEST
+
 /* JOB ends only after a SIGTERM, with the status STATUS. It takes long enough for the tool to exit
  * first if that does not wait. */
 #define JOB "sh -c \"$JOB\""
@@ -1050,6 +1063,7 @@ int main(int argc, char **argv)
     add(suite, "input_and_output_errors_are_reported", input_and_output_errors_are_reported,
         start_server);
     add(suite, "works_as_pid_1", works_as_pid_1, start_server);
+    add(suite, "durable_retries", durable_subscription_retries_in_place, start_server);
     TCase *kept = tcase_create("unhandled_events_are_kept");
     suite_set_timeout(kept, 60);
     tcase_add_checked_fixture(kept, start_server, end_server);

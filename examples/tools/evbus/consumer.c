@@ -18,6 +18,8 @@ int consumer_check(const struct consumer *consumer, const struct cli *cli, const
         return cli_usage("sub", "--group cannot be combined with --durable");
     if (consumer->order_by && !consumer->group)
         return cli_usage("sub", "--order-by requires --group");
+    if (consumer->retries && !consumer_is_set(consumer))
+        return cli_usage("sub", "--retries requires --durable or --group");
     if (consumer->durable && cli->count > 1)
         return cli_usage("sub", "--durable takes one PATTERN, because a name has one checkpoint");
     if (consumer_is_set(consumer) && command && !command[strspn(command, " \t\n")])
@@ -29,14 +31,17 @@ char *consumer_options(const struct consumer *consumer, bool prefetches)
 {
     char *name = evbus_quote(consumer->group ? consumer->group : consumer->durable);
     char *key = consumer->order_by ? evbus_quote(consumer->order_by) : NULL;
+    char *retries = consumer->retries ? evbus_quote(consumer->retries) : NULL;
     const char *size = consumer->group && !prefetches ? " size=1" : "";
     char *options = NULL;
-    if (!name || (consumer->order_by && !key) ||
-        asprintf(&options, "ack=explicit %s=%s%s%s%s", consumer->group ? "group" : "durable", name,
-                 size, key ? " key=" : "", key ? key : "") < 0)
+    if (!name || (consumer->order_by && !key) || (consumer->retries && !retries) ||
+        asprintf(&options, "ack=explicit %s=%s%s%s%s%s%s", consumer->group ? "group" : "durable",
+                 name, size, key ? " key=" : "", key ? key : "", retries ? " retries=" : "",
+                 retries ? retries : "") < 0)
         options = NULL;
     evbus_string_free(name);
     evbus_string_free(key);
+    evbus_string_free(retries);
     return options;
 }
 

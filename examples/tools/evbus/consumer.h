@@ -5,7 +5,7 @@
 #include "cli.h"
 
 struct consumer {
-    const char *group, *durable, *order_by; /* borrowed from argv; NULL: not given */
+    const char *group, *durable, *order_by, *retries; /* borrowed from argv; NULL: not given */
 };
 
 bool consumer_is_set(const struct consumer *consumer);

@@ -24,6 +24,7 @@ enum {
     FLAG_GROUP,
     FLAG_ORDER_BY,
     FLAG_DURABLE,
+    FLAG_RETRIES,
     FLAG_SINCE,
     FLAG_GREP,
     FLAG_CORRELATION,
@@ -67,6 +68,7 @@ static const struct cli_flag flags[] = {
     {FLAG_GROUP, "group", "NAME", "join this consumer group", NULL},
     {FLAG_ORDER_BY, "order-by", "KEY", "ordering key of a pattern group, such as attr:user", NULL},
     {FLAG_DURABLE, "durable", "NAME", "resume from the checkpoint with this name", NULL},
+    {FLAG_RETRIES, "retries", "N", "retry a failed event N times, or forever", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -113,6 +115,9 @@ static int take(void *state, int letter, char *value)
         break;
     case FLAG_DURABLE:
         sub->consumer.durable = value;
+        break;
+    case FLAG_RETRIES:
+        sub->consumer.retries = value;
         break;
     case FLAG_TYPE:
         sub->reply.type = value;
@@ -267,7 +272,7 @@ static void complete(struct sub *sub, evbus_event *event, enum exec_result resul
                  evbus_last_error());
 }
 
-/* A durable subscription has no retries, so a missing program would skip its whole backlog. */
+/* A missing program would make a durable subscription skip its whole backlog. */
 static enum exec_result execute(const struct sub *sub, evbus_event *event, char reason[EXEC_REASON])
 {
     enum exec_result result = exec_event(&sub->command, event, reason);
