@@ -21,8 +21,8 @@ import (
 //     pattern is an exact type and, in a Group, no retry follows: see "man 7 evbus_languages".
 //   - An error after ctx has ended, closing has timed out or leadership was lost returns it, so the next
 //     process gets it and no attempt is counted. To count one regardless, call Event.Fail.
-//   - A panic is recovered and counts as an error. With Durable or Leader, where that would skip the event,
-//     it is not recovered.
+//   - A panic is recovered and counts as an error. With Durable or Leader and without retries, where that
+//     would skip the event, it is not recovered.
 //
 // The handler's context ends with ctx, at the Timeout of a job that is not completed, when a Leader loses its lease
 // or gets a new fencing token, and when the time limit of Close or CloseWithin expires. Until then, closing lets the
@@ -186,7 +186,7 @@ func (c *consumer) call(event *Event) {
 	}
 	var traced func(error)
 	defer func() {
-		if err == errGoexit && c.hasCheckpoint { // a panic goes on
+		if err == errGoexit && c.hasCheckpoint && !c.options.has("retries") { // a panic goes on
 			c.stop()
 			_ = same.Return()
 			return

@@ -21,8 +21,11 @@ func Set(key, value string) Option { return func(o *options) { (*o)[key] = value
 // and comes again until one has handled it.
 func Group(name string) Option { return Set("group", name) }
 
-// Retries is how often an event that failed comes again before the group gives it up.
+// Retries is how often a failed event is retried before a Group gives it up, or a Durable or Leader skips it.
 func Retries(n int) Option { return Set("retries", strconv.Itoa(n)) }
+
+// RetryForever makes a Durable or Leader retry a failed event until it succeeds or is rejected.
+func RetryForever() Option { return Set("retries", "forever") }
 
 // Timeout fails an event of a Group that is not completed in time. The handler's context has this deadline until
 // the event is completed, as by Event.Ack, and ends when the handler returns.

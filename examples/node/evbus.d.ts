@@ -81,8 +81,11 @@ export type DeliveryOptions = Omit<PublishOptions, keyof EventFields>;
 export interface SubscribeOptions {
   /** Each event goes to one member of the group. If that fails or dies, another one gets the event. */
   group?: string | undefined;
-  /** With group: after so many, a failed event is published as "<type>.dead". */
-  retries?: number | undefined;
+  /**
+   * With group: after so many, a failed event is published as "<type>.dead". With durable or leader: a failed event is
+   * retried in place, and then skipped. Only these two accept "forever".
+   */
+  retries?: number | 'forever' | undefined;
   /**
    * With group: an event that is not completed in this time has failed, and its `signal` is aborted. Its handler counts
    * towards `concurrency` until it ends. A string has a unit, such as "30s".

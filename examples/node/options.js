@@ -29,7 +29,8 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, queu
 
   if (has('group')) options.size ??= Math.ceil(concurrency ?? 1);
   else options.size ??= queueSize; // or the library would raise it to twice the concurrency
-  const isPaced = hasHandler || isManual || has('claim', 'leader', 'poll');
+  const retriesInPlace = has('retries') && !has('group');
+  const isPaced = hasHandler || isManual || retriesInPlace || has('claim', 'leader', 'poll');
   concurrency = Math.ceil(concurrency ?? (isPaced ? 1 : LOOPS));
   const isTight = Number(options.size) < ROOMY;
   const batch = hasHandler && !isManual && concurrency === 1 && !isTight ? BATCH : undefined;
@@ -56,7 +57,7 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, queu
     /** The last leader goes on while Redis is unreachable. */
     leadsAlone: options.away === 'last',
     /** A failed event is redelivered. */
-    isRetried: has('group', 'claim'),
+    isRetried: has('group', 'claim', 'retries'),
     /** An event that is not completed is redelivered. */
     isReliable: has('group', 'claim', 'durable', 'leader'),
     /**

@@ -290,7 +290,7 @@ class Event:
 
     @property
     def attempt(self) -> int:
-        """How often the event of a group was delivered, this time included."""
+        """With group or retries: how often the event was delivered, this time included."""
         return int(self._fields()["attempt"])
 
     @property
@@ -348,7 +348,7 @@ class Event:
         self._completed = True
 
     def nack(self, delay: Optional[float] = None, reason: Optional[str] = None) -> None:
-        """Report a failure. A group redelivers it after `delay` seconds, or after the usual time."""
+        """Report a failure. With group or retries, it is redelivered after `delay` seconds or the usual time."""
         api.evbus_event_fail(self.handle, -1 if delay is None else round(delay * 1000), reason)
         self._completed = True
 

@@ -67,8 +67,8 @@ class Subscription:
 class Events(Subscription):
     """Events that wait until `for`, `async for` or get() takes them.
 
-    With group, leader or claim, an event is handled when the loop asks for the next one. If the loop ends before, it
-    comes again. With ack="call", and with get(), it is handled when its ack() is called.
+    With group, leader, claim or retries, an event is handled when the loop asks for the next one. If the loop ends
+    before, it comes again. With ack="call", and with get(), it is handled when its ack() is called.
 
     The subscription and its lease end with cancel(), at the end of `with`, or with the last reference to this object;
     in `async for event in bus.events(...)`, that is the end of the loop.
@@ -78,6 +78,7 @@ class Events(Subscription):
         super().__init__(pattern)
         self._in_group = "group" in options
         self._explicit = any(name in options for name in EXPLICIT) or options.get("ack") == "explicit"
+        self._explicit |= "retries" in options and not self._in_group
         self.settles = (self._explicit or self._in_group) and options.get("ack") != "call"
         self._has_inputs = any(name in options for name in SHARED)
         self._ends_by_itself = not self.settles and options.get("ack") != "call"  # when the next event is taken

@@ -138,6 +138,30 @@ def rejected_or_overdue_job_is_dead(run: Run) -> None:
     subject.do("open", "hung")
 
 
+@scenario("failure")
+def durable_event_is_retried_in_place_then_skipped(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    subject.subscribe("s", "task", "durable=d", "from=all", "retries=2")
+    peer.publish("task", ["bad"], "@do=fail")
+    peer.publish("task", ["good"])
+    same(subject.finished("s", 1), ["good"], "finished after the failures")
+    same([call.attempt for call in subject.calls("s", 4)], [1, 2, 3, 1], "attempts")
+
+
+@scenario("failure")
+def event_that_is_retried_forever_is_left_to_the_successor(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    subject.subscribe("s", "task", "durable=d", "from=all", "retries=forever")
+    peer.publish("task", ["bad"], "@do=fail")
+    peer.publish("task", ["good"])
+    subject.started("s", 3)
+    subject.close()
+    same(set(subject.started("s")), {"bad"}, "started")
+    successor = run.subject()
+    successor.subscribe("s", "task", "durable=d", "retries=0")
+    same(successor.started("s", 2), ["bad", "good"], "started after the restart")
+
+
 @scenario("cancel")
 def cancelled_work_is_returned(run: Run) -> None:
     subscriptions = {"group": ("group=crew", "retries=0"), "durable": ("durable=d", "from=all")}
