@@ -56,6 +56,8 @@ enum evb_flush_loss {
     X(UNSUBSCRIBED, dropped)                                                                       \
     X(UNHANDLED, dropped)                                                                          \
     X(UNREAD, dropped)                                                                             \
+    X(STILL_FAILING, failed)                                                                       \
+    X(SKIPPED, failed)                                                                             \
     X(JOB_RETRIED, failed)                                                                         \
     X(HANDLER_FAILED, failed)                                                                      \
     X(DEAD_LETTER, failed)

@@ -279,7 +279,8 @@ bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *resu
     if (result->answer != EVB_ANSWER_FAILED || !input || atomic_load(&input->closed))
         return false;
     struct evb_input *batch = atomic_load(&input->batch);
-    atomic_fetch_add(&input->run.failures, 1);
+    if (atomic_exchange(&input->run.failures, 1)) /* an inner stage has asked already */
+        return atomic_load(&input->run.excused);
     if (batch)
         atomic_fetch_add(&batch->run.failures, 1);
     const struct evb_input *refused = batch && !atomic_load(&input->run.loss) ? batch : input;

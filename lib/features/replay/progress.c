@@ -20,6 +20,7 @@ struct pending {
     struct evb_map_slot slot;
     struct evb_node node;
     uint64_t key, seq;
+    uint64_t number; /* evb_progress.placements before it was placed */
     char publisher[EVB_NODE_LENGTH];
     struct evb_position at, before; /* its position, and the frontier before it */
     struct evb_position stated;     /* as in the message; `at` differs if this is implausible */
@@ -152,6 +153,7 @@ static struct pending *add_pending(struct evb_progress *progress, const evbus_ev
 
 static void remove_pending(struct evb_progress *progress, struct pending *event)
 {
+    progress->placed_count -= event->placed;
     evb_list_remove(&event->node);
     evb_map_unlink(&progress->pending, &event->slot);
     evb_free(event);
@@ -159,6 +161,7 @@ static void remove_pending(struct evb_progress *progress, struct pending *event)
 
 static void set_placed(struct evb_progress *progress, struct pending *event, bool placed)
 {
+    progress->placed_count = progress->placed_count - event->placed + placed;
     event->placed = placed;
     evb_list_remove(&event->node);
     evb_list_push(placed ? &progress->placed : &progress->unplaced, &event->node);
@@ -357,6 +360,17 @@ void evb_progress_skip(struct evb_progress *progress, struct evb_position at)
     pthread_mutex_unlock(&progress->lock);
 }
 
+void evb_progress_skip_live(struct evb_progress *progress, const evbus_event *event)
+{
+    if (!progress->checkpoints || !evb_progress_is_live(progress) || event->repeat ||
+        !evb_progress_is_plausible(progress, event))
+        return;
+    pthread_mutex_lock(&progress->lock);
+    if (evb_position_compare(event->position, progress->frontier) > 0)
+        progress->frontier = event->position;
+    pthread_mutex_unlock(&progress->lock);
+}
+
 void evb_progress_join(struct evb_progress *progress, struct evb_position end)
 {
     struct evb_position at = newest(&progress->cursor); /* perhaps that of a live event */
@@ -405,6 +419,7 @@ static enum verdict place(struct evb_progress *progress, const evbus_event *even
     if (pending && !pending->placed) {
         pending->at = at;
         pending->stated = event->position;
+        pending->number = progress->placements++;
         pending->before = progress->frontier;
         pending->stage = verdict == DROP ? pending->stage : DELIVERED;
         set_placed(progress, pending, true);
@@ -415,6 +430,20 @@ static enum verdict place(struct evb_progress *progress, const evbus_event *even
     return verdict;
 }
 
+/* Whether `more` further events would exceed `lead_most`. */
+static bool exceeds_lead(struct evb_progress *progress, uint64_t more)
+{
+    if (!progress->lead_most)
+        return false;
+    pthread_mutex_lock(&progress->lock);
+    bool exceeds = !evb_list_empty(&progress->placed) &&
+                   progress->placements + more - pending_of(progress->placed.next)->number >
+                       progress->lead_most;
+    progress->is_too_far = progress->is_too_far || exceeds;
+    pthread_mutex_unlock(&progress->lock);
+    return exceeds;
+}
+
 /* Undoes place() for an event that could not be delivered. */
 static void withdraw(struct evb_progress *progress, const evbus_event *event, enum verdict verdict)
 {
@@ -422,6 +451,7 @@ static void withdraw(struct evb_progress *progress, const evbus_event *event, en
     struct pending *pending = find_pending(progress, evb_seen_key(event));
     if (pending) {
         progress->frontier = pending->before;
+        progress->placements--;
         pending->stage = RECALLED;
         set_placed(progress, pending, false);
     }
@@ -490,7 +520,7 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
         return EVB_NO_MEMORY;
     if (verdict != DROP && progress->state == EVB_PROGRESS_ROLLED_BACK)
         progress->state = EVB_PROGRESS_CATCHING_UP;
-    if (verdict != DROP && !deliver(event, user)) {
+    if (verdict != DROP && (exceeds_lead(progress, 0) || !deliver(event, user))) {
         if (progress->checkpoints)
             withdraw(progress, event, verdict);
         return EVB_NO_ROOM;
@@ -509,6 +539,13 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
     return EVB_TAKEN;
 }
 
+void evb_progress_set_oldest(struct evb_progress *progress, struct evb_position oldest)
+{
+    pthread_mutex_lock(&progress->lock);
+    progress->oldest = oldest;
+    pthread_mutex_unlock(&progress->lock);
+}
+
 bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closing)
 {
     pthread_mutex_lock(&progress->lock);
@@ -516,11 +553,31 @@ bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closin
     bool is_newest =
         event && event->placed && evb_position_compare(event->at, progress->admitted) > 0;
     progress->closing = progress->closing || closing;
-    bool may = !is_newest || !progress->closing;
+    bool may =
+        !is_newest || !progress->closing || evb_position_compare(event->at, progress->oldest) < 0;
+    if (event && !evb_position_is_none(progress->left))
+        may = may && event->placed && evb_position_compare(event->at, progress->left) < 0;
     if (is_newest && may)
         progress->admitted = event->at;
     pthread_mutex_unlock(&progress->lock);
     return may;
+}
+
+bool evb_progress_leave(struct evb_progress *progress, uint64_t key)
+{
+    pthread_mutex_lock(&progress->lock);
+    const struct pending *event = find_pending(progress, key);
+    bool leaves = event && !evb_position_is_none(event->at);
+    if (leaves && (evb_position_is_none(progress->left) ||
+                   evb_position_compare(event->at, progress->left) < 0))
+        progress->left = event->at;
+    pthread_mutex_unlock(&progress->lock);
+    return leaves;
+}
+
+bool evb_progress_is_too_far(struct evb_progress *progress)
+{
+    return exceeds_lead(progress, 1);
 }
 
 bool evb_progress_begin(struct evb_progress *progress, uint64_t key)
@@ -547,8 +604,10 @@ bool evb_progress_complete(struct evb_progress *progress, uint64_t key)
 {
     pthread_mutex_lock(&progress->lock);
     struct pending *event = find_pending(progress, key);
-    bool first_move = event && &event->node == progress->placed.next && !progress->moved;
-    progress->moved = progress->moved || first_move;
+    bool moves = event && &event->node == progress->placed.next;
+    bool first_move = moves && (!progress->moved || progress->is_too_far);
+    progress->moved = progress->moved || moves;
+    progress->is_too_far = progress->is_too_far && !moves;
     if (event)
         remove_pending(progress, event);
     pthread_mutex_unlock(&progress->lock);
@@ -577,6 +636,38 @@ bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position 
     progress->moved = false;
     pthread_mutex_unlock(&progress->lock);
     return true;
+}
+
+void evb_progress_advance(struct evb_progress *progress, struct evb_position at)
+{
+    struct evb_node *placed = &progress->placed;
+    pthread_mutex_lock(&progress->lock);
+    struct evb_position *checkpoint =
+        evb_list_empty(placed) ? &progress->frontier : &pending_of(placed->next)->before;
+    if (evb_position_compare(at, *checkpoint) > 0)
+        *checkpoint = at;
+    pthread_mutex_unlock(&progress->lock);
+}
+
+size_t evb_progress_count_pending(struct evb_progress *progress)
+{
+    pthread_mutex_lock(&progress->lock);
+    size_t count = progress->placed_count;
+    pthread_mutex_unlock(&progress->lock);
+    return count;
+}
+
+int64_t evb_progress_estimate_ms(struct evb_progress *progress, int64_t now_ms)
+{
+    pthread_mutex_lock(&progress->lock);
+    if (!progress->sampled_ms || progress->placed_count > progress->sampled_count) {
+        progress->sampled_ms = now_ms;
+        progress->sampled_count = progress->placed_count;
+    }
+    int64_t left = (int64_t)progress->placed_count, done = (int64_t)progress->sampled_count - left;
+    int64_t ms = done > 0 ? left * (now_ms - progress->sampled_ms) / done : INT64_MAX;
+    pthread_mutex_unlock(&progress->lock);
+    return ms;
 }
 
 struct evb_position evb_progress_first_pending(struct evb_progress *progress)
