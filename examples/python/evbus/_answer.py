@@ -10,7 +10,7 @@ import os
 import threading
 import time
 from concurrent.futures import Future, wait
-from typing import Any, Callable, Dict, Generator, List, NamedTuple, Optional, Tuple, TypeVar
+from typing import Any, Callable, Dict, Generator, List, NamedTuple, Optional, Tuple, TypeVar, cast
 
 from ._event import Event
 from ._lib import DONE_FN, LIST_FN, REPLY_FN, REPORT_FN, TEXT_FN, BusHandle, Code, ListHandle, Timeout
@@ -27,6 +27,7 @@ DUPLICATE = -2
 class _Context(threading.local):
     handles: Tuple[Optional[int], ...] = ()  # the addresses of the buses whose handlers it is running
     blocks_bus = False  # the bus waits for this thread, so the thread cannot wait for the bus
+    pool: Any = None  # the shared Pool whose handler it is running
 
 
 this_thread = _Context()
@@ -73,6 +74,7 @@ class Answer(Future[T]):
 
     bus: BusHandle
     _convert: Callable[[Any], T]
+    _request_type: Optional[str] = None
 
     def __await__(self) -> Generator[Any, None, T]:
         return asyncio.wrap_future(self).__await__()
@@ -81,9 +83,16 @@ class Answer(Future[T]):
         raise TypeError("the answer may not be there yet: await it, or call its result()")
 
     def result(self, timeout: Optional[float] = None) -> T:
+        pool = this_thread.pool
+        if self._request_type and pool is not None and pool is self.bus.pool and not self.done():
+            check_may_wait()
+            return cast(T, pool.starvation.wait(self, self._request_type, timeout))
+        return self._result_within(timeout, timeout)
+
+    def _result_within(self, timeout: Optional[float], left: Optional[float]) -> T:
         if not self.done():
             check_may_wait()
-        if not wait([self], timeout).done:
+        if not wait([self], left).done:
             raise error(Code.ETIMEDOUT, f"no answer came within {round((timeout or 0) * 1000)} ms")
         return super().result()
 

@@ -325,7 +325,9 @@ class Bus:
         """Publish a request; its answer is the reply."""
         options = None if timeout is None else f"timeout={round(timeout * 1000)}ms"
         event = _event(self._handle, event, data, None, cause)
-        return self._send(event, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
+        answer = self._send(event, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
+        answer._request_type = lib.evbus_event_type(event.handle).decode()
+        return answer
 
     def on(
         self,

@@ -198,6 +198,7 @@ FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_last_error": (c_char_p,),
     "evbus_last_code": (c_int,),
     "evbus_string_free": (None, c_void_p),
+    "evbus_pattern_matches": (c_int, String, String),
     "evbus_config_new": (ConfigHandle,),
     "evbus_config_free": (None, c_void_p),
     "evbus_config_get": (c_char_p, c_void_p, String),

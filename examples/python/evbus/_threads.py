@@ -20,6 +20,7 @@ from ._lib import BusHandle, lib
 from ._memory import memory
 from ._options import Options, Settings, concurrency, log, option_string
 from ._queue import BATCH, Batch, Queue
+from ._starvation import Starvation
 
 TIME_SLICE = 0.01  # seconds after which a batch lets other subscriptions use its thread
 
@@ -39,6 +40,7 @@ class Pool:
         for queue in self._queues:
             self._poll.register(queue, select.POLLIN)
         self._handlers: Dict[int, Threads] = {}  # by tag
+        self.starvation = Starvation(size, self._handlers)
         self._tags = itertools.count(1)
         self._turn = threading.Lock()
         self.taking = threading.Lock()  # held from taking a batch until its handler has admitted it
@@ -69,6 +71,7 @@ class Pool:
 
     def _work(self) -> None:
         this_thread.handles = (self._address,)
+        this_thread.pool = self if self._shared else None
         erase_locals = list if self._keeps_locals else local_eraser()  # list() erases nothing
         while self._run_next(erase_locals):
             pass
@@ -202,6 +205,7 @@ class Threads(Handler):
 
     def _call_as_worker(self, event: Event) -> int:
         this_thread.handles = (self._bus.value,)
+        this_thread.pool = self._bus.pool if self._shared else None
         return Context().run(self._call, event)
 
     def is_busy(self) -> bool:

@@ -1,4 +1,4 @@
-"""When a handler's failure refuses a request."""
+"""When a handler's failure refuses a request, and when handlers starve their responder."""
 
 import asyncio
 import logging
@@ -7,6 +7,38 @@ from typing import Any
 
 import evbus
 from support import WithRedis, until
+
+
+class Starvation(unittest.TestCase):
+    def ask_from_handler(self, workers: int, timeout: float, **options: Any) -> list[object]:
+        results: list[object] = []
+
+        def ask(_: evbus.Event) -> None:
+            try:
+                results.append(bus.request("price.get", timeout=timeout).result().data)
+            except evbus.Timeout as problem:
+                results.append(problem.message)
+
+        with evbus.Bus("", workers=workers) as bus:
+            bus.subscribe("price.get", lambda request: request.reply(3), **options)
+            bus.subscribe("order", ask)
+            for count in (1, 2):
+                bus.publish("order")
+                until(lambda: len(results) == count, 30)
+        return results
+
+    def test_the_workers_are_named_in_each_error_and_one_warning(self) -> None:
+        with self.assertLogs("evbus", "WARNING") as logs:
+            results = self.ask_from_handler(1, 0.05)
+        self.assertTrue(all("raise the setting workers" in str(result) for result in results), results)
+        self.assertEqual(sum("all workers (1) wait for replies" in line for line in logs.output), 1)
+
+    def test_a_responder_with_a_thread_is_not_blamed(self) -> None:
+        with self.assertLogs("evbus", "WARNING") as logs:
+            logging.getLogger("evbus").warning("nothing else")
+            self.assertEqual(self.ask_from_handler(2, 30), [3, 3])
+            self.assertEqual(self.ask_from_handler(1, 30, concurrency=1), [3, 3])
+        self.assertEqual(len(logs.output), 1, logs.output)
 
 
 class Refusal(WithRedis):

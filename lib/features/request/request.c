@@ -10,16 +10,19 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/wait.h"
 #include "bus/operation.h"
 #include "bus/publish.h"
 #include "bus/receive.h"
 #include "config/option.h"
 #include "event/codec.h"
 #include "redis/shard/access.h"
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 enum { ENDS_A_TURN = 1024 }; /* then the loop does something else */
+enum { OVERDUE_MS = 5000 };  /* a longer wait is diagnosed before its timeout */
 
 struct evb_request {
     struct evb_op op;
@@ -532,19 +535,99 @@ static int check_wait(const struct evbus *bus, int timeout_ms)
     return rc;
 }
 
+/* Whether a subscription needs a worker for requests of this type; if so, `why` explains it. One
+ * to ">" only observes. */
+static bool find_starved(const struct evbus *bus, const char *type, bool needs_backlog,
+                         char why[EVB_REASON_TEXT])
+{
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    why[0] = '\0';
+    while (evb_walk_next(&walk)) {
+        const evbus_sub *sub = walk.sub;
+        const char *pattern = sub->entry->pattern;
+        if (why[0] || !sub->lanes || !sub->lanes->workers || !strcmp(pattern, ">") ||
+            !evb_pattern_matches(pattern, strlen(pattern), type, strlen(type)) ||
+            (needs_backlog && evbus_sub_stat(sub, "queued") <= 0))
+            continue;
+        snprintf(why, EVB_REASON_TEXT,
+                 "all workers (%d) wait for replies, and the responder for %.200s needs one: raise "
+                 "the setting workers, run the responder on the loop, or use evbus_request_async()",
+                 bus->workers.count, pattern);
+    }
+    return why[0];
+}
+
+/* `waiting`: the number of workers in evbus_request(). Logs only the first starvation. */
+static bool check_starvation(struct evbus *bus, const char *type, int waiting,
+                             char why[EVB_REASON_TEXT])
+{
+    if (waiting < bus->workers.count || !find_starved(bus, type, true, why))
+        return false;
+    if (atomic_fetch_add(&evb_requests_of(bus)->starvations, 1) == 0)
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", why);
+    return true;
+}
+
+static bool is_overdue(struct evb_caller *caller)
+{
+    int64_t deadline_ms = evb_deadline_ms(OVERDUE_MS);
+    int rc = 0;
+    pthread_mutex_lock(&caller->lock);
+    while (!caller->answered && rc != ETIMEDOUT)
+        rc = evb_cond_wait(&caller->cond, &caller->lock, deadline_ms);
+    bool answered = caller->answered;
+    pthread_mutex_unlock(&caller->lock);
+    return !answered;
+}
+
+/* evb_caller_wait() on a worker. True: it timed out for lack of a worker, as `why` explains. The
+ * first worker that times out ends the starvation, so the others learn of it from the count. */
+static bool wait_on_worker(struct evb_caller *caller, const char *type, int timeout_ms, int *rc,
+                           char why[EVB_REASON_TEXT])
+{
+    struct evbus *bus = caller->bus;
+    struct evb_requests *requests = evb_requests_of(bus);
+    int64_t deadline_ms = evb_deadline_ms(timeout_ms);
+    unsigned before = atomic_load(&requests->starvations);
+    atomic_fetch_add(&requests->blocked, 1);
+    bool overdue = (timeout_ms < 0 || timeout_ms > OVERDUE_MS) && is_overdue(caller);
+    if (overdue)
+        check_starvation(bus, type, atomic_fetch_add(&requests->overdue, 1) + 1, why);
+    *rc = evb_caller_wait(caller, evb_time_left_ms(deadline_ms));
+    bool starved =
+        *rc == EVBUS_ETIMEDOUT &&
+        (check_starvation(bus, type, atomic_load(&requests->blocked), why) ||
+         (atomic_load(&requests->starvations) != before && find_starved(bus, type, false, why)));
+    atomic_fetch_sub(&requests->overdue, overdue);
+    atomic_fetch_sub(&requests->blocked, 1);
+    return starved;
+}
+
+static void wait_for_reply(struct evb_caller *caller, const char *type, int timeout_ms)
+{
+    char within[40], why[EVB_REASON_TEXT];
+    int rc;
+    if (!evb_workers_are_here(&caller->bus->workers)) {
+        rc = evb_caller_wait(caller, timeout_ms);
+    } else if (wait_on_worker(caller, type, timeout_ms, &rc, why)) {
+        evb_fail(rc, "no reply within %d ms; %s", timeout_ms, why);
+        return;
+    }
+    if (rc == EVBUS_ETIMEDOUT) {
+        snprintf(within, sizeof within, "within %d ms", timeout_ms);
+        no_reply(caller->bus, within);
+    }
+}
+
 evbus_event *evbus_request(evbus *bus, evbus_event *event, int timeout_ms)
 {
     struct evb_caller caller;
-    char within[40];
     if (check_wait(bus, timeout_ms) != 0)
         return evb_none(EVB_NO_EVENT);
     evb_caller_init(&caller, bus);
     if (ask(bus, event, timeout_ms < 0 ? -1 : timeout_ms, &(struct receiver){.caller = &caller}) ==
-            0 &&
-        evb_caller_wait(&caller, timeout_ms) == EVBUS_ETIMEDOUT) {
-        snprintf(within, sizeof within, "within %d ms", timeout_ms);
-        no_reply(bus, within);
-    }
+        0)
+        wait_for_reply(&caller, event->type.ptr, timeout_ms);
     evb_caller_fini(&caller);
     return caller.value ? caller.value : evb_none(EVB_NO_EVENT);
 }

@@ -16,6 +16,9 @@ struct evb_requests { /* of a bus */
     /* any thread */
     _Atomic int64_t waiting;     /* for their replies */
     _Atomic int64_t own_replies; /* to such, on their way to the loop */
+    atomic_int blocked;          /* workers that wait in evbus_request() */
+    atomic_int overdue;          /* those of them that have waited for long */
+    atomic_uint starvations;     /* how often they were found to block their responder */
     /* loop only */
     struct evb_pendings pendings;
     struct evb_timer due; /* fires when the first of them is due, or earlier */
