@@ -46,9 +46,11 @@ struct evb_durable {
     int64_t sent_ms;  /* CLOCK_BOOTTIME: when it asked */
     int64_t until_ms; /* and what was granted lasts so long */
     enum evb_durable_state state;
+    bool warned_of_twin;
 
     struct evb_decision decision; /* good: HELD */
     atomic_bool call_failed;      /* any thread: the last reply was an error */
+    atomic_bool has_twin;         /* any thread: it named another subscription of this bus */
 };
 
 static struct evb_durable *durable_of(const evbus_sub *sub) /* NULL: no durable= */
@@ -163,13 +165,43 @@ static void ask_again(struct evb_durable *durable, const char *why)
         refuse(durable, why, EVB_RETRY_MS);
 }
 
+/* Another live subscription of this bus with this owner name; or NULL. */
+static const struct evb_durable *find_twin(const struct evb_durable *durable, const char *owner)
+{
+    EVB_LIST_EACH(durables_of(bus_of(durable)), node) {
+        const struct evb_durable *other = evb_container(node, struct evb_durable, node);
+        if (!strcmp(other->owner, owner) && atomic_load(&other->sub->state) == EVB_SUB_LIVE)
+            return other;
+    }
+    return NULL;
+}
+
+/* Unlike a standby for another process, it would wait for ever. */
+static void refuse_twin(struct evb_durable *durable, const struct evb_durable *twin)
+{
+    char why[200];
+    snprintf(why, sizeof why,
+             "the name is in use by this bus's subscription to %.48s, so this one gets no events; "
+             "give each its own name, or subscribe once with a pattern",
+             twin->sub->entry->pattern);
+    if (!durable->warned_of_twin)
+        evb_log(&bus_of(durable)->log, EVBUS_LOG_WARNING, "%s: durable: %s",
+                durable->sub->entry->pattern, why);
+    durable->warned_of_twin = true;
+    enter(durable, EVB_DURABLE_REFUSED, why); /* so that refuse() logs nothing */
+    refuse(durable, why, STANDBY_MS);
+}
+
 /* The reply is {1, checkpoint or "", epoch or ""[, eviction policy]} or {0, owner, ms left}. */
 static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_durable *durable = user;
     bool error = reply && reply->kind == EVB_REPLY_ERROR;
+    bool is_taken = evb_reply_fits(reply, "[:$$]") && reply->item[0]->integer == 0;
+    const struct evb_durable *twin = is_taken ? find_twin(durable, reply->item[1]->text) : NULL;
     char why[200];
     durable->asked--;
+    atomic_store(&durable->has_twin, twin != NULL);
     atomic_store(&durable->call_failed, error);
     if (durable->leaving) {
         if (durable->asked == 0)
@@ -182,6 +214,8 @@ static void on_answer(const struct evb_reply *reply, void *user)
         refuse(durable, error ? reply->text : "malformed reply of the script", lease_ms(durable));
     } else if (reply->item[0]->integer == 1) {
         hold(durable, reply);
+    } else if (twin) {
+        refuse_twin(durable, twin);
     } else {
         snprintf(why, sizeof why,
                  "the name is in use by %.64s, whose lease lasts another %.20s ms; "
@@ -405,11 +439,11 @@ static int wait_ready(evbus_sub *sub, int timeout_ms)
     return durable ? evb_decision_wait(sub, &durable->decision, "durable", timeout_ms) : 0;
 }
 
-/* One that waits for another holder is a standby, and one without a history gets live events. */
+/* One that waits for another bus is a standby, and one without a history gets live events. */
 static int fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
 {
     struct evb_durable *durable = durable_of(sub);
-    if (!durable || !atomic_load(&durable->call_failed))
+    if (!durable || (!atomic_load(&durable->call_failed) && !atomic_load(&durable->has_twin)))
         return 0;
     return evb_decision_fault(sub, &durable->decision, "durable", why);
 }

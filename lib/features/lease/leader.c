@@ -49,6 +49,7 @@ struct evb_leader {
     atomic_bool torn;                /* one of this term was let go: so is all behind it */
     atomic_bool remembers;           /* `own` is there */
     atomic_bool has_unstored;        /* it has handled an event that is not in the history */
+    atomic_bool warns_of_polls;      /* it has poll= without away=, and has not warned yet */
 
     /* under own_lock (a leaf) */
     pthread_mutex_t own_lock;
@@ -159,14 +160,26 @@ static bool may_begin(const struct evb_leader *leader, const struct evb_lease *l
     return evb_lease_live(lease) || (leader->away_last && atomic_load(&lease->last_holder));
 }
 
+static void warn_of_polls(struct evb_leader *leader, const struct evb_lease *lease)
+{
+    if (atomic_load(&lease->last_holder) && atomic_exchange(&leader->warns_of_polls, false))
+        evb_log(&bus_of(leader)->log, EVBUS_LOG_WARNING,
+                "%s: leader %s has stopped polling, because Redis is unreachable and the lease has "
+                "expired: set away=last to keep polling, or away=none to silence this warning",
+                leader->member.sub->entry->pattern, lease->name);
+}
+
 /* One without a place in the history: it is handled by who leads when it comes, or by nobody. */
 static bool begin_now(struct evb_call *call)
 {
     evbus_sub *sub = call->sub;
     struct evb_leader *leader = evb_leader_of(sub);
     const struct evb_lease *lease = atomic_load(&leader->lease);
-    if (!lease || !may_begin(leader, lease))
+    if (!lease || !may_begin(leader, lease)) {
+        if (lease && evb_poll_is(call->event))
+            warn_of_polls(leader, lease);
         return not_leading(sub);
+    }
     if (!evb_poll_is(call->event) && evb_bus_is_ready(bus_of(leader)))
         atomic_store(&leader->has_unstored, true);
     call->view = view(atomic_load(&lease->fence), call->event);
@@ -441,7 +454,10 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     if (bus->keeps_history && options->scope != EVB_SCOPE_LOCAL &&
         !(progress = evb_replay_attach_paused(sub, options, part, &from, &holder)))
         return evbus_last_code();
-    return plan(sub, part, options->leader, options->away == EVB_AWAY_LAST, progress);
+    rc = plan(sub, part, options->leader, options->away == EVB_AWAY_LAST, progress);
+    if (rc == 0)
+        atomic_store(&evb_leader_of(sub)->warns_of_polls, options->poll && options->away < 0);
+    return rc;
 }
 
 static void detach(evbus_sub *sub)
