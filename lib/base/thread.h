@@ -66,6 +66,7 @@ struct evb_thread {
     size_t deferred_count, deferred_bytes;
     struct evb_last_type type; /* that it published last */
     unsigned seen;             /* events that could be measured */
+    unsigned outputs;          /* events that its handlers published (bus/cycle.c) */
     int64_t sampled_ms;        /* by the rough clock: the last that was */
 };
 

@@ -163,6 +163,23 @@ void evb_bus_warn(struct evbus *bus)
     }
 }
 
+int evb_bus_parse_options(const struct evbus *bus, const char *what, const char *text,
+                          const struct evb_option *table)
+{
+    const char *names[32];
+    char why[EVB_SEPARATOR_TEXT];
+    size_t count = 0;
+    int rc = evb_option_parse(what, text, table);
+    for (; table[count].name && count < EVB_COUNT(names); count++)
+        names[count] = table[count].name;
+    if (rc != 0 || !bus || !evb_option_has_separator(text, names, count, why))
+        return rc;
+    uint64_t bit = UINT64_C(1) << evb_hash(why, strlen(why)) % 64;
+    if (!(atomic_fetch_or((_Atomic uint64_t *)&bus->warned_options, bit) & bit))
+        evb_log((struct evb_log *)&bus->log, EVBUS_LOG_WARNING, "%s %s", what, why);
+    return 0;
+}
+
 void evb_bus_advise(struct evbus *bus, const char *advice)
 {
     if (atomic_exchange(&bus->advice, advice) != advice)

@@ -9,6 +9,7 @@
 #include "base/timer.h"
 #include "bus/partition.h"
 #include "config/form.h"
+#include "config/option.h"
 #include "local/explicit.h"
 #include "local/recent.h"
 #include "local/registry.h"
@@ -29,6 +30,20 @@ struct evb_type_hops {
     uint8_t hops;  /* 0: the row is unused */
 };
 enum { EVB_HOP_TYPES = 64 };
+
+struct evb_cycle_edge { /* handlers of one type publish another */
+    uint32_t from, to;  /* hashes of the handled and the published type */
+    int64_t events;     /* an estimate of the recent ones; 0: the row is unused */
+    bool is_own;        /* this bus had published a handled event */
+    char name[64];      /* the beginning of the handled type */
+};
+enum { EVB_CYCLE_EDGES = 32 };
+
+struct evb_cycles { /* of cycle.c */
+    struct evb_cycle_edge edge[EVB_CYCLE_EDGES];
+    int64_t forgotten; /* the bus's published events that are not recent any more */
+    atomic_bool reported;
+};
 
 struct evb_closing { /* the progress of close.c; loop only */
     size_t step;
@@ -65,6 +80,7 @@ struct evbus {
     atomic_int posting;     /* threads that post without a hazard; the loop outlives them */
     atomic_bool exiting;    /* the process exits, and the time for closing is over */
     atomic_bool warned;     /* the log has what is amiss with the settings */
+    _Atomic uint64_t warned_options; /* a bit for each logged warning about options, by its hash */
 
     /* atomic, of closing */
     atomic_uint admitted;               /* calls that were admitted since it began */
@@ -111,6 +127,7 @@ struct evbus {
     pthread_mutex_t queues_lock;
     struct evb_node queues;
     struct evb_type_hops type_hops[EVB_HOP_TYPES];
+    struct evb_cycles cycles;
 
     struct evb_job progress_job;
     atomic_bool progress_posted; /* it is in the loop's inbox */
@@ -187,6 +204,10 @@ static inline int evb_bus_check_open(const struct evbus *bus)
 int evb_bus_may_wait(const struct evbus *bus, const char *call, int timeout_ms);
 /* Logs what is amiss with the settings, once, when there is a function for it. */
 void evb_bus_warn(struct evbus *bus);
+/* evb_option_parse(). A separator that has become part of a value is logged once, unless `bus` is
+ * NULL. */
+int evb_bus_parse_options(const struct evbus *bus, const char *what, const char *text,
+                          const struct evb_option *table);
 /* Logs which setting to change, and shows it in the health report. `advice` is static. */
 void evb_bus_advise(struct evbus *bus, const char *advice);
 /* To the loop, from a thread that nothing else keeps from running when the bus ends. False: the bus

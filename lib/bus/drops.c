@@ -9,6 +9,7 @@
 #include "base/drop.h"
 #include "base/err.h"
 #include "base/plural.h"
+#include "bus/cycle.h"
 #include "bus/feature.h"
 #include "config/config.h"
 #include "event/event_input.h"
@@ -112,8 +113,10 @@ static void log_tally(struct evb_drops *drops, int cause, bool unexpected)
     int64_t events = atomic_exchange(&tally->events, 0);
     if (events == 0)
         return;
-    char detail[DETAIL_TEXT] = "", text[EVB_LOG_LINE];
+    char detail[DETAIL_TEXT] = "", text[EVB_LOG_LINE], cycle[EVB_CYCLE_TEXT];
     const char *remedy = texts[cause].remedy;
+    if (cause == EVB_DROP_OUTBOX_FULL || cause == EVB_DROP_BACKLOG_FULL)
+        remedy = evb_cycle_remedy(drops->bus, remedy, cycle);
     take_detail(tally, detail);
     snprintf(text, sizeof text, "%lld event%s%s %s %s%s%s%s", (long long)events,
              evb_plural(events, "", "s"),

@@ -11,6 +11,7 @@
 #include "base/wait.h"
 #include "bus/backpressure.h"
 #include "bus/close.h"
+#include "bus/cycle.h"
 #include "bus/deliver.h"
 #include "bus/drops.h"
 #include "bus/feature.h"
@@ -189,13 +190,15 @@ static void on_water(bool high, void *user)
     if (!high)
         evb_backpressure_wake(bus);
     bool warns = high && !bus->backpressure.wait_ms;
+    bool advises = warns && !evb_cycle_floods(bus); /* which no outbox is large enough for */
     evb_log(&bus->log, warns ? EVBUS_LOG_WARNING : EVBUS_LOG_INFO,
             "outbox %s: %lld of %lld events, %lld of %lld bytes%s", high ? "high" : "low",
             (long long)atomic_load(&account->owed.events), (long long)account->max_events,
             (long long)atomic_load(&account->owed.bytes), (long long)account->max_bytes,
-            warns ? "; Redis is unreachable or slower than the publishers. Raise outbox.events or "
-                    "outbox.bytes, or set publish.wait"
-                  : "");
+            advises
+                ? "; Redis is unreachable or slower than the publishers. Raise outbox.events or "
+                  "outbox.bytes, or set publish.wait"
+                : "");
     evb_deliver_system(bus, "evbus.outbox", &json);
 }
 
@@ -606,7 +609,10 @@ static int set_once(const char *key, const char *value, void *user)
     if (settings->given[id])
         return evb_fail(EVBUS_EINVAL, "evbus_open_url: setting %s: is given twice", key);
     settings->given[id] = true;
-    return evbus_config_set(settings->config, key, value);
+    int rc = evbus_config_set(settings->config, key, value);
+    if (id != EVB_CFG_REDIS_URL) /* only the whole string shows which values are quoted */
+        evb_config_trust_value(settings->config, (enum evb_cfg)id);
+    return rc;
 }
 
 evbus *evbus_open_url(const char *url, const char *settings)
@@ -616,8 +622,10 @@ evbus *evbus_open_url(const char *url, const char *settings)
     if (!url)
         evb_fail(EVBUS_EINVAL, "evbus_open_url: no URL (NULL): pass \"\" for a bus without Redis");
     if (all.config && set_once("redis.url", url, &all) == 0 &&
-        evb_option_each("evbus_open_url: setting", settings, set_once, &all) == 0)
+        evb_option_each("evbus_open_url: setting", settings, set_once, &all) == 0) {
+        evb_config_check_pairs(all.config, settings);
         bus = open_bus(NULL, all.config);
+    }
     evbus_config_free(all.config);
     return bus ? bus : evb_none(EVB_NO_HANDLE);
 }

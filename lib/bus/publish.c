@@ -22,6 +22,7 @@
 #include "base/json.h"
 #include "base/pool.h"
 #include "bus/backpressure.h"
+#include "bus/cycle.h"
 #include "bus/deliver.h"
 #include "bus/feature.h"
 #include "config/config.h"
@@ -775,6 +776,8 @@ static EVB_HOT int publish_held(struct evbus *bus, evbus_event *event, int flags
         evb_deliver_give_back(event, given);
         return targets;
     }
+    if (thread->handling)
+        evb_cycle_note(bus, thread, event);
     if (__builtin_expect(bus->backpressure.wait_ms, 0) && !publish->extra)
         return publish_waiting(bus, thread, event, targets, flags, publish, given);
     return publish_checked(bus, thread, event, targets, flags, publish, given);

@@ -208,7 +208,8 @@ static int check_poll(struct evb_sub_options *options, const struct evbus *bus)
     return 0;
 }
 
-static int parse(struct evb_sub_options *options, enum evb_door door, const char *text)
+static int parse(struct evb_sub_options *options, const struct evbus *bus, enum evb_door door,
+                 const char *text)
 {
     const struct {
         unsigned doors;
@@ -253,13 +254,13 @@ static int parse(struct evb_sub_options *options, enum evb_door door, const char
         if (all[i].doors & door)
             table[count++] = all[i].option;
     table[count] = (struct evb_option){0};
-    return evb_option_parse(name_of(door), text, table);
+    return evb_bus_parse_options(bus, name_of(door), text, table);
 }
 
 static int read_options(struct evb_sub_options *options, const struct evbus *bus,
                         enum evb_door door, const evbus_queue *queue, const char *text)
 {
-    int rc = parse(options, door, text);
+    int rc = parse(options, bus, door, text);
     if (rc != 0)
         return rc;
     if ((door == EVB_DOOR_QUEUE_SUB && (rc = check_queued(options)) != 0) ||

@@ -375,16 +375,41 @@ static int address_note(evbus_config *draft, enum evb_cfg id, const struct evb_c
                        id, source->origin);
 }
 
+/* `why` NULL: the value is as it was meant. */
+static void note_joined(evbus_config *config, enum evb_cfg id, const char *why)
+{
+    char head[EVB_SHOWN + 16];
+
+    snprintf(head, sizeof head, "setting %s: ", keys[id]);
+    evb_mistakes_note(&config->mistakes, EVB_WARNING_JOINED, head, why);
+}
+
+void evb_config_trust_value(evbus_config *config, enum evb_cfg id)
+{
+    note_joined(config, id, NULL);
+}
+
+void evb_config_check_pairs(evbus_config *config, const char *text)
+{
+    char why[EVB_SEPARATOR_TEXT];
+
+    if (evb_option_has_separator(text, keys, EVB_COUNT(keys), why))
+        evb_mistakes_note(&config->mistakes, EVB_WARNING_JOINED, "evbus_open_url: setting ", why);
+}
+
 int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
                       const char *text)
 {
     int rank = (int)source->layer * 2 + (id != EVB_CFG_REDIS_URL), error = 0;
-    char *bare = NULL;
+    char *bare = NULL, why[EVB_SEPARATOR_TEXT];
 
     if (is_address(id) && !(text = bare = evb_unwrap(text)))
         return evb_fail_memory();
-    if (draft->values[id].rank <= rank)
+    if (draft->values[id].rank <= rank) {
         error = assign(draft, id, source, rank, text);
+        note_joined(draft, id,
+                    evb_value_has_separator(text, keys, EVB_COUNT(keys), why) ? why : NULL);
+    }
     if (!error)
         error = address_note(draft, id, source, text);
     evb_wipe_free(bare);
@@ -699,7 +724,7 @@ const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning 
         bool applies = which == (memory_value(config) ? EVB_WARNING_MEMORY : EVB_WARNING_SERVER);
         return applies && evb_config_wants_redis(config) ? config->warnings[which] : NULL;
     }
-    if (which == EVB_WARNING_SET || which == EVB_WARNING_FILE)
+    if (which == EVB_WARNING_SET || which == EVB_WARNING_FILE || which == EVB_WARNING_JOINED)
         return evb_mistakes_first(config->mistakes, (int)which);
     if (which != EVB_WARNING_SHARED)
         return config->warnings[which];

@@ -63,6 +63,7 @@ enum evb_cfg_warning {
     EVB_WARNING_MASTER,  /* a master name without Sentinels */
     EVB_WARNING_MEMORY,  /* memory:// overrides settings that name a server */
     EVB_WARNING_SERVER,  /* a server overrides the environment's memory:// */
+    EVB_WARNING_JOINED,  /* a value seems to contain the next setting */
     EVB_WARNING_COUNT
 };
 const char *evb_config_warning(const evbus_config *config,
@@ -93,6 +94,10 @@ const char *evb_config_aliases(enum evb_cfg id);      /* separated by spaces */
  * has already is not even looked at. */
 int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
                       const char *text);
+/* Withdraws EVB_WARNING_JOINED for a value that was quoted. */
+void evb_config_trust_value(evbus_config *config, enum evb_cfg id);
+/* Notes EVB_WARNING_JOINED for a valid option string of settings. */
+void evb_config_check_pairs(evbus_config *config, const char *text);
 /* What `draft` reads from a file from now on takes precedence over earlier files. */
 void evb_config_next_file(evbus_config *draft);
 /* The draft replaces the settings, unless there is an `error`. Frees it, and returns `error`. */

@@ -469,11 +469,15 @@ static int line_load(char *line, int number, void *user)
     if (id < 0)
         return id;
     snprintf(label, sizeof label, "%s: %s", shown, evbus_config_key(id));
+    bool is_quoted = equals[1 + strspn(equals + 1, " \t")] == '\'';
     value = value_read(label, (enum evb_cfg)id, equals + 1);
     if (!value)
         return EVBUS_EINVAL;
     struct evb_cfg_source source = {EVB_LAYER_FILE, label, shown};
-    return evb_config_assign(file->draft, (enum evb_cfg)id, &source, value);
+    int error = evb_config_assign(file->draft, (enum evb_cfg)id, &source, value);
+    if (is_quoted && strcmp(evb_config_text(file->draft, (enum evb_cfg)id), value) == 0)
+        evb_config_trust_value(file->draft, (enum evb_cfg)id);
+    return error;
 }
 
 static int load_file(evbus_config *config, const char *path)

@@ -491,6 +491,67 @@ int evb_option_each(const char *what, const char *text,
     return error;
 }
 
+static const char *skip_spaces(const char *p)
+{
+    while (is_space(*p))
+        p++;
+    return p;
+}
+
+/* The name may lie beyond the value's `length`, as in "a=1, b=2". */
+static bool find_separator(const char *value, size_t length, const char *const *names, size_t count,
+                           char *why, size_t room)
+{
+    for (const char *p = value; p < value + length; p++) {
+        const char *word = *p == ',' ? "comma" : *p == ';' ? "semicolon" : "ampersand";
+        for (size_t i = 0; strchr(",;&", *p) && i < count; i++) {
+            const char *name = skip_spaces(p + 1);
+            size_t end = strlen(names[i]);
+            if (strncmp(name, names[i], end) != 0 || *skip_spaces(name + end) != '=')
+                continue;
+            snprintf(why, room, "the %s before %s= has become part of the value", word, names[i]);
+            return true;
+        }
+    }
+    return false;
+}
+
+bool evb_value_has_separator(const char *value, const char *const *names, size_t count,
+                             char why[EVB_SEPARATOR_TEXT])
+{
+    char found[100];
+
+    if (!find_separator(value, strlen(value), names, count, found, sizeof found))
+        return false;
+    snprintf(why, EVB_SEPARATOR_TEXT, "%s; give each setting separately", found);
+    return true;
+}
+
+bool evb_option_has_separator(const char *text, const char *const *names, size_t count,
+                              char why[EVB_SEPARATOR_TEXT])
+{
+    char found[100];
+
+    for (const char *key = text; key && *(key = skip_spaces(key));) {
+        size_t key_length = word_length(key, "='");
+        const char *value = key + key_length + (key[key_length] == '=');
+        if (*value == '\'') {
+            key = quote_end(value + 1);
+            key = key ? key + 1 : NULL;
+            continue;
+        }
+        size_t length = word_length(value, "");
+        if (find_separator(value, length, names, count, found, sizeof found)) {
+            snprintf(why, EVB_SEPARATOR_TEXT,
+                     "%.*s: %s; separate pairs with spaces only, or quote the value to keep it",
+                     (int)(key_length < EVB_SHOWN ? key_length : EVB_SHOWN), key, found);
+            return true;
+        }
+        key = value + length;
+    }
+    return false;
+}
+
 int evb_value_read(enum evb_value_kind kind, const char *choices, const char *text, int64_t *out)
 {
     int64_t n;

@@ -4,6 +4,7 @@
  */
 #ifndef EVB_OPTION_H
 #define EVB_OPTION_H
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -34,6 +35,15 @@ int evb_option_parse(const char *what, const char *text, const struct evb_option
  * in the syntax quote nothing but keys, because the text may contain secrets. */
 int evb_option_each(const char *what, const char *text,
                     int (*fn)(const char *key, const char *value, void *user), void *user);
+
+enum { EVB_SEPARATOR_TEXT = 240 };
+/* Finds a comma, semicolon or ampersand before one of `names` and "=", which was probably meant to
+ * separate two pairs. True: `why` has the warning, which does not quote the value. */
+bool evb_value_has_separator(const char *value, const char *const *names, size_t count,
+                             char why[EVB_SEPARATOR_TEXT]);
+/* The same for the unquoted values of a valid option string; `why` begins with the key. */
+bool evb_option_has_separator(const char *text, const char *const *names, size_t count,
+                              char why[EVB_SEPARATOR_TEXT]);
 
 /* One value by its kind. 0, or EVBUS_EINVAL; the sentence is the caller's. */
 int evb_value_read(enum evb_value_kind kind, const char *choices, const char *text, int64_t *out);

@@ -619,7 +619,7 @@ static struct evb_admin *jobs_new(struct evbus *bus, const char *text)
         {"limit", EVB_VALUE_INT, NULL, 1, LIMIT_MAX, &all->query.limit},
         {"cursor", EVB_VALUE_TEXT, NULL, 1, 256, &cursor},
         {NULL, EVB_VALUE_TEXT, NULL, 0, 0, NULL}};
-    int rc = evb_option_parse("job query", text, table);
+    int rc = evb_bus_parse_options(bus, "job query", text, table);
     if (rc == 0)
         rc = start(all, cursor);
     evb_free(cursor);

@@ -500,7 +500,7 @@ static struct evb_history *history_new(struct evbus *bus, const char *text)
     evb_list_init(&history->redis.turn);
     if (atomic_fetch_add(&queries_of(bus)->count, 1) >= WAITING_MOST) {
         evb_fail(EVBUS_EFULL, "%d queries of history wait for their answers", WAITING_MOST);
-    } else if (evb_query_read(&history->query, text) == 0 && choose_sources(history) == 0) {
+    } else if (evb_query_read(&history->query, bus, text) == 0 && choose_sources(history) == 0) {
         const char *pattern = history->query.pattern;
         struct evb_partition *part =
             pattern ? evb_partition_of_pattern(bus->partition, pattern, strlen(pattern)) : NULL;

@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include "base/map.h"
 #include "base/plural.h"
-#include "bus/partition.h"
+#include "bus/bus.h"
 #include "config/option.h"
 #include "event/match.h"
 #include <stdio.h>
@@ -78,7 +78,7 @@ static int check_place(struct evb_query *query)
     return 0;
 }
 
-int evb_query_read(struct evb_query *query, const char *text)
+int evb_query_read(struct evb_query *query, const struct evbus *bus, const char *text)
 {
     char *since = NULL, *until = NULL;
     *query = (struct evb_query){
@@ -96,7 +96,7 @@ int evb_query_read(struct evb_query *query, const char *text)
         {"order", EVB_VALUE_CHOICE, ORDERS, 0, 0, &query->order},
         {"source", EVB_VALUE_CHOICE, SOURCES, 0, 0, &query->source},
         {NULL, EVB_VALUE_TEXT, NULL, 0, 0, NULL}};
-    int rc = evb_option_parse("history query", text, table);
+    int rc = evb_bus_parse_options(bus, "history query", text, table);
     if (rc == 0 && query->pattern &&
         (rc = evb_pattern_check(query->pattern, strlen(query->pattern))) > 0)
         rc = 0;

@@ -8,6 +8,8 @@
 #include "config/moment.h"
 #include "event/event.h"
 
+struct evbus;
+
 #define EVB_FOUND_BYTES (64 << 20) /* memory that the events of one answer may hold */
 
 enum evb_query_source { EVB_SOURCE_BOTH, EVB_SOURCE_REDIS, EVB_SOURCE_LOCAL };
@@ -30,7 +32,7 @@ struct evb_query {
 
 /* Reads "type=task.* since=1h"; NULL asks for all. 0, or EVBUS_EINVAL / EVBUS_ENOMEM with a
  * sentence, and then nothing is to be given back. */
-int evb_query_read(struct evb_query *query, const char *text);
+int evb_query_read(struct evb_query *query, const struct evbus *bus, const char *text);
 void evb_query_fini(struct evb_query *query);
 /* Is it one of those asked for? `at` is its position where the source knows one, else the event
  * may; if neither does, a bound that is a position counts by its time. */

@@ -19,7 +19,7 @@ static void setup(void)
 
 static void read_query(const char *text)
 {
-    ck_assert_msg(evb_query_read(&query, text) == 0, "%s: %s", text, evbus_last_error());
+    ck_assert_msg(evb_query_read(&query, NULL, text) == 0, "%s: %s", text, evbus_last_error());
 }
 
 START_TEST(defaults)
@@ -112,7 +112,7 @@ static const struct {
 START_TEST(refuses)
 {
     long live = atomic_load(&memory_live);
-    ck_assert_int_eq(evb_query_read(&query, bad[_i].text), EVBUS_EINVAL);
+    ck_assert_int_eq(evb_query_read(&query, NULL, bad[_i].text), EVBUS_EINVAL);
     ck_assert_msg(strstr(evbus_last_error(), bad[_i].says) != NULL, "%s: %s", bad[_i].text,
                   evbus_last_error());
     ck_assert_int_eq(atomic_load(&memory_live), live);
@@ -373,7 +373,7 @@ static void read_and_merge(bool fails)
 {
     struct evb_found some = {0};
     struct evb_query asked;
-    int rc = evb_query_read(&asked, "type=a.* correlation=x since=1h until=1m");
+    int rc = evb_query_read(&asked, NULL, "type=a.* correlation=x since=1h until=1m");
     if (rc == 0)
         evb_query_fini(&asked);
     for (int i = 0; rc == 0 && i < 100; i++) {

@@ -1,0 +1,126 @@
+/* cycle.c - see cycle.h. */
+#include "bus/cycle.h"
+#include <stdio.h>
+#include <string.h>
+
+/* A thread's first events are all sampled. The interval is prime, so that handlers that take turns
+ * are sampled equally. */
+enum { FIRST_EVENTS = 1024, SAMPLE_EVERY = 61 };
+enum { RECENT_EVENTS = 20000 }; /* above this, all counts are halved */
+enum { NAMES_TEXT = 160 };
+
+static int64_t count_published(const struct evbus *bus)
+{
+    return evb_metrics_read(&bus->metrics, EVB_COUNT_published_local) +
+           evb_metrics_read(&bus->metrics, EVB_COUNT_published_redis_only);
+}
+
+/* Returns the number of recent events. Lock held. */
+static int64_t forget_old(struct evb_cycles *cycles, int64_t published)
+{
+    while (published - cycles->forgotten > RECENT_EVENTS) {
+        cycles->forgotten += (published - cycles->forgotten) / 2;
+        for (int i = 0; i < EVB_CYCLE_EDGES; i++)
+            cycles->edge[i].events /= 2;
+    }
+    return published - cycles->forgotten;
+}
+
+/* A new edge replaces the rarest. Lock held. */
+static struct evb_cycle_edge *edge_of(struct evb_cycles *cycles, const evbus_event *handled,
+                                      const evbus_event *event)
+{
+    uint32_t from = evb_event_type_hash(handled), to = evb_event_type_hash(event);
+    struct evb_cycle_edge *rarest = cycles->edge;
+    for (struct evb_cycle_edge *edge = rarest; edge < cycles->edge + EVB_CYCLE_EDGES; edge++) {
+        if (edge->events && edge->from == from && edge->to == to)
+            return edge;
+        rarest = edge->events < rarest->events ? edge : rarest;
+    }
+    *rarest = (struct evb_cycle_edge){.from = from, .to = to};
+    snprintf(rarest->name, sizeof rarest->name, "%.63s", handled->type.ptr);
+    return rarest;
+}
+
+EVB_NOINLINE void evb_cycle_note(struct evbus *bus, struct evb_thread *thread,
+                                 const evbus_event *event)
+{
+    const evbus_event *handled = thread->handling->event;
+    if (thread->handling->bus != bus || event->schedule == EVB_SCHEDULE_LATER)
+        return;
+    bool is_first = ++thread->outputs <= FIRST_EVENTS;
+    if (!is_first && thread->outputs % SAMPLE_EVERY != 0)
+        return;
+    int64_t published = count_published(bus);
+    pthread_mutex_lock(&bus->queues_lock);
+    forget_old(&bus->cycles, published);
+    struct evb_cycle_edge *edge = edge_of(&bus->cycles, handled, event);
+    edge->events += is_first ? 1 : SAMPLE_EVERY;
+    edge->is_own |= handled->node.ptr && !strcmp(handled->node.ptr, bus->node);
+    pthread_mutex_unlock(&bus->queues_lock);
+}
+
+/* Sets of edges have one bit for each. Returns those that own events reach from this type. */
+static uint32_t reachable(const struct evb_cycles *cycles, uint32_t type, uint32_t known)
+{
+    for (int i = 0; i < EVB_CYCLE_EDGES; i++) {
+        const struct evb_cycle_edge *edge = &cycles->edge[i];
+        if (!(known >> i & 1) && edge->events && edge->is_own && edge->from == type)
+            known = reachable(cycles, edge->to, known | UINT32_C(1) << i);
+    }
+    return known;
+}
+
+/* Lists the types of the cycle through `start`. Returns how many events result from it; 0: there
+ * is none. */
+static int64_t trace(const struct evb_cycles *cycles, int start, char *names, size_t room)
+{
+    uint32_t results = reachable(cycles, cycles->edge[start].to, 0);
+    int64_t events = 0;
+    names[0] = '\0';
+    for (int i = 0; results >> start & 1 && i < EVB_CYCLE_EDGES; i++) {
+        const struct evb_cycle_edge *edge = &cycles->edge[i];
+        if (!(results >> i & 1))
+            continue;
+        events += edge->events;
+        bool is_named = !(reachable(cycles, edge->to, 0) >> start & 1);
+        for (int j = 0; j < i; j++)
+            is_named |= results >> j & 1 && cycles->edge[j].from == edge->from &&
+                        reachable(cycles, cycles->edge[j].to, 0) >> start & 1;
+        size_t used = strlen(names);
+        if (!is_named)
+            snprintf(names + used, room - used, "%s%s", used ? ", " : "", edge->name);
+    }
+    return events;
+}
+
+/* A handler that republishes each event once causes only half of the events. */
+static bool find(struct evbus *bus, char names[NAMES_TEXT])
+{
+    bool found = false;
+    int64_t published = count_published(bus);
+    pthread_mutex_lock(&bus->queues_lock);
+    int64_t recent = forget_old(&bus->cycles, published);
+    for (int i = 0; !found && i < EVB_CYCLE_EDGES; i++)
+        found = 3 * trace(&bus->cycles, i, names, NAMES_TEXT) > 2 * recent && names[0];
+    pthread_mutex_unlock(&bus->queues_lock);
+    return found;
+}
+
+bool evb_cycle_floods(struct evbus *bus)
+{
+    char names[NAMES_TEXT];
+    return find(bus, names);
+}
+
+const char *evb_cycle_remedy(struct evbus *bus, const char *usual, char text[EVB_CYCLE_TEXT])
+{
+    char names[NAMES_TEXT];
+    if (!find(bus, names))
+        return usual;
+    snprintf(text, EVB_CYCLE_TEXT,
+             "handlers feed on their own output in a cycle (%s); narrow the pattern, or make the "
+             "handler ignore these events. If the cycle is intended, use group= to pace it",
+             names);
+    return atomic_exchange(&bus->cycles.reported, true) ? NULL : text;
+}

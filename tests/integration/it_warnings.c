@@ -1,0 +1,410 @@
+/* it_warnings.c - a program that cannot work gets one warning with the cause and the remedy, and a
+ * similar one that works gets none. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 10000 };
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
+static char warnings[1 << 16]; /* under lock */
+static evbus *bus;
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)level, (void)user;
+    pthread_mutex_lock(&lock);
+    size_t used = strlen(warnings);
+    snprintf(warnings + used, sizeof warnings - used, "%s\n", line);
+    pthread_mutex_unlock(&lock);
+}
+
+static void watch(evbus *opened)
+{
+    ck_assert_msg(opened != NULL, "%s", evbus_last_error());
+    bus = opened;
+    warnings[0] = '\0';
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
+}
+
+static int count_logged(const char *text)
+{
+    int count = 0;
+    pthread_mutex_lock(&lock);
+    for (const char *p = warnings; (p = strstr(p, text)); p++)
+        count++;
+    pthread_mutex_unlock(&lock);
+    return count;
+}
+
+static bool is_logged(void *text)
+{
+    return count_logged(text) > 0;
+}
+
+#define LOGGED(n, text)                                                                            \
+    ck_assert_msg(count_logged(text) == (n), "not %d of %s in %.1500s", n, text, warnings)
+#define AWAIT(text) ck_assert_msg(until(is_logged, text, SOON), "no %s in %.1500s", text, warnings)
+
+/* ---- requests ---- */
+
+static int request_ms;
+static atomic_int arrived, finished, replies, blamed;
+
+static int respond(evbus_sub *sub, evbus_event *request, void *user)
+{
+    evbus_event *reply = evbus_event_new("price");
+    (void)sub, (void)user;
+    evbus_reply(bus, request, reply);
+    evbus_event_unref(reply);
+    return 0;
+}
+
+/* `user`: how many handlers must be running before any sends its request. */
+static int ask_price(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event;
+    atomic_fetch_add(&arrived, 1);
+    until_count(&arrived, *(int *)user, SOON);
+    evbus_event *request = evbus_event_new("price.get");
+    evbus_event *reply = evbus_request(bus, request, request_ms);
+    atomic_fetch_add(&replies, reply != NULL);
+    atomic_fetch_add(&blamed, !reply && evbus_last_code() == EVBUS_ETIMEDOUT &&
+                                  strstr(evbus_last_error(), "setting workers"));
+    evbus_event_unref(reply);
+    evbus_event_unref(request);
+    atomic_fetch_add(&finished, 1);
+    return 0;
+}
+
+static void start_asking(const char *workers, int handlers, int timeout_ms)
+{
+    static int together;
+    together = handlers;
+    request_ms = timeout_ms;
+    arrived = finished = replies = blamed = 0;
+    watch(bus_with("workers", workers, NULL));
+    bus_subscribe(bus, "order", "deliver=workers key=none", ask_price, &together);
+}
+
+START_TEST(requests_name_the_workers)
+{
+    start_asking("1", 1, 50);
+    bus_subscribe(bus, "price.get", "deliver=workers", respond, NULL);
+    for (int i = 0; i < 3; i++)
+        bus_publish(bus, "order", NULL);
+    expect_count(&finished, 3, SOON);
+    ck_assert_int_eq(blamed, 3);
+    LOGGED(1, "all workers (1) wait for replies, and the responder for price.get needs one");
+    bus_end(bus);
+}
+END_TEST
+
+START_TEST(requests_without_a_timeout_are_diagnosed)
+{
+    start_asking("2", 2, -1);
+    bus_subscribe(bus, "price.*", "deliver=workers", respond, NULL);
+    bus_publish(bus, "order", NULL);
+    bus_publish(bus, "order", NULL);
+    AWAIT("all workers (2) wait for replies");
+    bus_end(bus);
+    LOGGED(1, "all workers");
+}
+END_TEST
+
+START_TEST(requests_with_a_free_thread_are_not_blamed)
+{
+    for (int on_loop = 0; on_loop < 2; on_loop++) {
+        start_asking(on_loop ? "2" : "3", 2, suite_patience(SOON));
+        bus_subscribe(bus, "price.get", on_loop ? NULL : "deliver=workers", respond, NULL);
+        bus_publish(bus, "order", NULL);
+        bus_publish(bus, "order", NULL);
+        expect_count(&replies, 2, SOON);
+        LOGGED(0, "workers");
+        bus_end(bus);
+    }
+}
+END_TEST
+
+START_TEST(observer_is_not_blamed_for_a_silent_responder)
+{
+    atomic_int calls = 0;
+    start_asking("1", 1, 50);
+    bus_subscribe(bus, "price.get", NULL, handle_count, &calls);
+    bus_subscribe(bus, ">", "deliver=workers", handle_count, &calls);
+    bus_publish(bus, "order", NULL);
+    expect_count(&finished, 1, SOON);
+    ck_assert_int_eq(blamed, 0);
+    LOGGED(0, "workers");
+    bus_end(bus);
+}
+END_TEST
+
+/* ---- durable names ---- */
+
+static bool has_status(void *status)
+{
+    char field[40], *health = evbus_health_json(bus);
+    snprintf(field, sizeof field, "\"status\":\"%s\"", (const char *)status);
+    bool found = strstr(health, field);
+    evbus_string_free(health);
+    return found;
+}
+
+static evbus_sub *subscribe_durable(evbus *on, const char *type, int result)
+{
+    static atomic_int calls;
+    evbus_sub *sub = bus_subscribe(on, type, "durable=mailer", handle_count, &calls);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), result);
+    return sub;
+}
+
+START_TEST(durable_name_twice)
+{
+    struct server *server = server_start(NULL);
+    watch(server_bus(server, "lease.ttl", "60s", NULL));
+    evbus_sub *first = subscribe_durable(bus, "user.created", 0);
+    subscribe_durable(bus, "user.updated", EVBUS_EDENIED);
+    AWAIT("user.updated: durable: the name is in use by this bus's subscription to user.created");
+    ck_assert(has_status("degraded"));
+    bus_unsubscribe(first);
+    ck_assert(until(has_status, "healthy", SOON));
+    LOGGED(1, "give each its own name");
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(durable_standby_and_successor_are_healthy)
+{
+    struct server *server = server_start(NULL);
+    evbus *holder = server_bus(server, "lease.ttl", "60s", NULL);
+    watch(server_bus(server, "lease.ttl", "60s", NULL));
+    bus_unsubscribe(subscribe_durable(bus, "user.created", 0));
+    subscribe_durable(bus, "user.created", 0);
+    LOGGED(0, "durable");
+    evbus *standby = holder;
+    holder = bus;
+    watch(standby);
+    subscribe_durable(bus, "user.created", EVBUS_EDENIED);
+    ck_assert(has_status("healthy"));
+    LOGGED(0, "this bus");
+    bus_end(bus);
+    bus_end(holder);
+    server_free(server);
+}
+END_TEST
+
+/* ---- cycles ---- */
+
+/* Publishes `user` twice, up to a limit that ends the test's flood. */
+static int emit_twice(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event;
+    for (int i = 0; i < 2 && atomic_fetch_add(&finished, 1) < 5000; i++)
+        evbus_publish(bus, user, NULL);
+    return 0;
+}
+
+static void flood(const char *first_type)
+{
+    finished = 0;
+    bus_publish(bus, first_type, NULL);
+    expect_count(&finished, 5000, SOON);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+}
+
+START_TEST(cycle_that_fills_the_outbox_is_named)
+{
+    struct server *server = server_plan(false, NULL);
+    watch(server_bus(server, "outbox.events", "500", NULL));
+    bus_subscribe(bus, ">", NULL, emit_twice, "audit.seen");
+    finished = 0;
+    bus_publish(bus, "order.paid", NULL);
+    expect_count(&finished, 7501, SOON);
+    AWAIT("because the outbox was full");
+    bus_end(bus);
+    LOGGED(1, "in a cycle (audit.seen); narrow the pattern");
+    LOGGED(0, "outbox.events");
+    server_free(server);
+}
+END_TEST
+
+START_TEST(cycle_of_two_handlers_is_named)
+{
+    watch(bus_with("queue.size", "100", NULL));
+    bus_subscribe(bus, "ping", NULL, emit_twice, "pong");
+    bus_subscribe(bus, "pong", "deliver=workers", emit_twice, "ping");
+    flood("ping");
+    LOGGED(1, "in a cycle (ping, pong)");
+}
+END_TEST
+
+START_TEST(cycle_that_ends_is_not_reported)
+{
+    watch(bus_with("queue.size", "100000", NULL));
+    bus_subscribe(bus, "page", NULL, emit_twice, "page");
+    flood("page");
+    LOGGED(0, "cycle");
+}
+END_TEST
+
+START_TEST(cycle_is_not_blamed_for_another_flood)
+{
+    struct server *server = server_plan(false, NULL);
+    watch(server_bus(server, "outbox.events", "500", NULL));
+    bus_subscribe(bus, "tick", NULL, emit_twice, "tick");
+    finished = 4950;
+    bus_publish(bus, "tick", NULL);
+    expect_count(&finished, 5000, SOON);
+    for (int i = 0; i < 1000; i++)
+        bus_publish(bus, "import", NULL);
+    AWAIT("raise outbox.events");
+    bus_end(bus);
+    LOGGED(0, "cycle");
+    server_free(server);
+}
+END_TEST
+
+/* ---- polls of a leader ---- */
+
+static bool has_been_refused(void *sub)
+{
+    (void)sub;
+    return evbus_stat(bus, "not_leading") >= 5;
+}
+
+static bool is_leading(void *sub)
+{
+    return evbus_sub_stat(sub, "leading") > 0;
+}
+
+START_TEST(leader_that_stops_polling)
+{
+    static const char *const options[] = {"leader=a poll=10ms", "leader=b poll=10ms away=none",
+                                          "leader=c poll=10ms away=last"};
+    atomic_int polls = 0;
+    for (int i = 0; i < 3; i++) {
+        struct server *server = server_start(NULL);
+        watch(server_bus(server, "lease.ttl", "2s", NULL));
+        evbus_sub *sub = bus_subscribe(bus, "task", options[i], handle_count, &polls);
+        ck_assert(until(is_leading, sub, SOON));
+        server_kill(server);
+        if (i < 2)
+            ck_assert(until(has_been_refused, sub, SOON));
+        else
+            expect_count(&polls, polls + 250, SOON);
+        if (i == 0)
+            AWAIT("leader a has stopped polling");
+        LOGGED(i == 0, "set away=last");
+        bus_end(bus);
+        server_free(server);
+    }
+}
+END_TEST
+
+START_TEST(follower_has_no_polls_to_lose)
+{
+    atomic_int polls = 0;
+    struct server *server = server_start(NULL);
+    evbus *leader = server_bus(server, "lease.ttl", "60s", NULL);
+    ck_assert(
+        until(is_leading, bus_subscribe(leader, "task", "leader=a", handle_count, &polls), SOON));
+    watch(server_bus(server, "lease.ttl", "60s", NULL));
+    evbus_sub *sub = bus_subscribe(bus, "task", "leader=a poll=10ms", handle_count, &polls);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    server_kill(server);
+    ck_assert(until(has_been_refused, sub, SOON));
+    LOGGED(0, "away=");
+    bus_end(bus);
+    bus_end(leader);
+    server_free(server);
+}
+END_TEST
+
+/* ---- separators ---- */
+
+START_TEST(separators_in_settings)
+{
+    static const struct {
+        const char *settings, *warning;
+    } cases[] = {
+        {"key.prefix=shop:, bus.name=web", "setting key.prefix: the comma before bus.name="},
+        {"key.prefix=shop:;workers=2", "setting key.prefix: the semicolon before workers="},
+        {"workers=2 key.prefix=shop&bus.name=web", "key.prefix: the ampersand before bus.name="},
+        {"key.prefix='shop:,bus.name=web'", NULL},
+        {"key.prefix=shop,colour=red bus.name=web,", NULL},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        watch(evbus_open_url("", cases[i].settings));
+        LOGGED(cases[i].warning != NULL, "part of the value");
+        if (cases[i].warning)
+            LOGGED(1, cases[i].warning);
+        LOGGED(0, "shop");
+        evbus_free(bus);
+    }
+}
+END_TEST
+
+START_TEST(separators_in_single_settings)
+{
+    for (int corrected = 0; corrected < 2; corrected++) {
+        evbus_config *config = evbus_config_new();
+        const char *vars[] = {"EVBUS_KEY_PREFIX=shop:, bus.name=web", NULL};
+        ck_assert_int_eq(evbus_config_load_vars(config, NULL, vars), 0);
+        if (corrected)
+            ck_assert_int_eq(evbus_config_set(config, "key.prefix", "shop:"), 0);
+        watch(evbus_open(config));
+        LOGGED(!corrected, "setting key.prefix: the comma before bus.name=");
+        LOGGED(0, "shop");
+        evbus_free(bus);
+        evbus_config_free(config);
+    }
+}
+END_TEST
+
+START_TEST(separators_in_options)
+{
+    atomic_int calls = 0;
+    evbus_list *list;
+    watch(bus_with("history.local.events", "10", NULL));
+    bus_subscribe(bus, "a", "deliver=workers key='attr:x,size=5'", handle_count, &calls);
+    bus_subscribe(bus, "a", "deliver=workers key=attr:x,y=5", handle_count, &calls);
+    LOGGED(0, "part of the value");
+    for (int i = 0; i < 2; i++)
+        bus_subscribe(bus, "a", "deliver=workers key=attr:secret,size=5", handle_count, &calls);
+    LOGGED(1, "subscription option key: the comma before size=");
+    list = evbus_history(bus, "correlation=secret&limit=5", suite_patience(SOON));
+    evbus_list_free(list);
+    LOGGED(1, "history query correlation: the ampersand before limit=");
+    LOGGED(0, "secret");
+    bus_end(bus);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("warnings");
+#define ADD(test) suite_add(suite, #test, test, 90)
+    ADD(requests_name_the_workers);
+    ADD(requests_without_a_timeout_are_diagnosed);
+    ADD(requests_with_a_free_thread_are_not_blamed);
+    ADD(observer_is_not_blamed_for_a_silent_responder);
+    ADD(durable_name_twice);
+    ADD(durable_standby_and_successor_are_healthy);
+    ADD(cycle_that_fills_the_outbox_is_named);
+    ADD(cycle_of_two_handlers_is_named);
+    ADD(cycle_that_ends_is_not_reported);
+    ADD(cycle_is_not_blamed_for_another_flood);
+    ADD(leader_that_stops_polling);
+    ADD(follower_has_no_polls_to_lose);
+    ADD(separators_in_settings);
+    ADD(separators_in_single_settings);
+    ADD(separators_in_options);
+    return suite_run(suite, argc, argv);
+}
