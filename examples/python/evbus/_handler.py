@@ -78,6 +78,8 @@ class Handler(Subscription):
         if options.get("ack", "next") not in ("next", "call", "explicit"):
             raise error(Code.EINVAL, f'ack must be "next" or "call", not {options["ack"]!r}')
         options["ack"] = "explicit"
+        if self.spec.options.get("key") == "all" and self._in_group and not self._is_pattern:
+            options["key"] = "type"  # the same order, but the library knows that it is not this binding's default
         # A batch is acknowledged at its end and leaves the backlog early, so it is only used where neither matters.
         exact = (*SHARED, "poll", "limit", "size", "bytes", "full")
         if str(options.get("concurrency", 1)) == "1" and not any(name in options for name in exact):

@@ -2,6 +2,7 @@
  * except for subscribing and the stage around the handler. */
 #include "features/group/group.h"
 #include "base/alloc.h"
+#include "base/ascii.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/metrics_text.h"
@@ -206,6 +207,14 @@ static void free_member(struct evb_member *member)
     evb_free(member);
 }
 
+/* The Python binding passes key=all by default, for a handler that takes one event at a time. */
+static bool expects_order(const struct evb_sub_options *options)
+{
+    bool is_serial = options->ack == EVB_ACK_EXPLICIT && options->concurrency == 1;
+    return options->key && !evb_ascii_equal(options->key, "none") &&
+           !(is_serial && evb_ascii_equal(options->key, "all"));
+}
+
 /* Validates the options and makes `sub` a member. `type` may be a pattern. */
 static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *options)
 {
@@ -250,6 +259,7 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
         options->size_most < EVB_PREFETCH_MOST ? options->size_most : EVB_PREFETCH_MOST,
         options->bytes);
     member->timeout_ms = options->timeout_ms;
+    member->expects_order = expects_order(options);
     member->by_hand = options->ack == EVB_ACK_CALL;
     sub->scope = EVB_FROM_GROUP;
     sub->source = EVB_SOURCE_GROUP;
@@ -528,47 +538,6 @@ static struct evb_group *group_of(struct evb_groups *all, struct evb_member *mem
     return made;
 }
 
-/* Runs on the loop for each new member. */
-static void join(struct evb_job *job)
-{
-    struct evb_member *member = evb_container(job, struct evb_member, job);
-    evbus_sub *sub = member->sub;
-    const struct evbus *bus = sub->keeper;
-    const struct evb_partition *part = member->made_all->part;
-    if (atomic_load(&bus->state) != EVB_BUS_OPEN || atomic_load(&sub->state) != EVB_SUB_LIVE) {
-        evb_sub_unref(sub);
-        return;
-    }
-    if (!groups_of(part)) {
-        evb_group_part_of(part)->groups = member->made_all;
-        member->made_all = NULL;
-    }
-    struct evb_group *group = group_of(groups_of(part), member);
-    if (member->made)
-        evb_group_compare_key(group, member->made->key);
-    member_drop_made(member);
-    member->of = group;
-    evb_list_push(&group->members, &member->node);
-    evb_member_show(member);
-    if (evb_group_is_ready(groups_of(part)))
-        evb_blocking_open(&groups_of(part)->link);
-    if (!evb_group_stands(group))
-        evb_group_announce_one(group);
-    evb_group_go(groups_of(part));
-    evb_group_arm(groups_of(part));
-}
-
-static void start(evbus_sub *sub)
-{
-    if (!evb_member_of(sub))
-        return;
-    struct evbus *bus = sub->keeper;
-    evb_member_of(sub)->job.run = join;
-    evb_sub_ref(sub); /* the group's */
-    if (!evb_bus_post(bus, &evb_member_of(sub)->job))
-        evb_sub_unref(sub);
-}
-
 static void leave_group(struct evb_group *group, struct evb_member *member)
 {
     evb_member_give_back(member, 0);
@@ -591,6 +560,52 @@ static void part_ended(struct evb_groups *all)
             if (atomic_load(&member->sub->state) != EVB_SUB_LIVE)
                 leave_group(evb_group_at(node), member);
         }
+}
+
+/* Runs on the loop for each new member. */
+static void join(struct evb_job *job)
+{
+    struct evb_member *member = evb_container(job, struct evb_member, job);
+    evbus_sub *sub = member->sub;
+    const struct evbus *bus = sub->keeper;
+    const struct evb_partition *part = member->made_all->part;
+    if (atomic_load(&bus->state) != EVB_BUS_OPEN || atomic_load(&sub->state) != EVB_SUB_LIVE) {
+        evb_sub_unref(sub);
+        return;
+    }
+    if (!groups_of(part)) {
+        evb_group_part_of(part)->groups = member->made_all;
+        member->made_all = NULL;
+    }
+    struct evb_group *group = group_of(groups_of(part), member);
+    if (member->made)
+        evb_group_compare_key(group, member->made->key);
+    member_drop_made(member);
+    if (evb_group_stands(group) && !evb_group_has_live_member(group)) {
+        part_ended(groups_of(part)); /* so that the predecessor's jobs keep their place */
+        evb_takeover_request_first(group);
+        evb_group_send_soon(groups_of(part));
+    }
+    member->of = group;
+    evb_list_push(&group->members, &member->node);
+    evb_member_show(member);
+    if (evb_group_is_ready(groups_of(part)))
+        evb_blocking_open(&groups_of(part)->link);
+    if (!evb_group_stands(group))
+        evb_group_announce_one(group);
+    evb_group_go(groups_of(part));
+    evb_group_arm(groups_of(part));
+}
+
+static void start(evbus_sub *sub)
+{
+    if (!evb_member_of(sub))
+        return;
+    struct evbus *bus = sub->keeper;
+    evb_member_of(sub)->job.run = join;
+    evb_sub_ref(sub); /* the group's */
+    if (!evb_bus_post(bus, &evb_member_of(sub)->job))
+        evb_sub_unref(sub);
 }
 
 static void progress(struct evbus *bus)

@@ -173,7 +173,7 @@ static void stand(struct evb_group *group, const struct evb_reply *reply)
         evb_group_send(group);
         evb_scan_require(group);
         if (pending > 0) { /* this process may not live until the next check */
-            evb_takeover_request(group);
+            evb_takeover_request_first(group);
             evb_group_send_soon(group->all);
         }
         if (group->feed)

@@ -194,9 +194,54 @@ static void check_overlap(struct evb_group *group)
                       compare_channel, group);
 }
 
+static void warn_of_peer(struct evb_group *group)
+{
+    if (group->warned & EVB_WARNED_PEER)
+        return;
+    group->warned |= EVB_WARNED_PEER;
+    evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
+            "%s: group %s has a second member, and for an exact type key= orders events only "
+            "within each member; for order across members, subscribe to a pattern, such as glob:%s",
+            group->type, group->name.group, group->type);
+}
+
+/* See check_peers.lua. */
+static void on_peers(const struct evb_reply *reply, void *group)
+{
+    evb_group_on_reply(reply, group);
+    if (evb_reply_fits(reply, "[::]") && reply->item[0]->integer >= 0)
+        warn_of_peer(group);
+}
+
+/* Only a member that was active after the first check counts, so a dead predecessor does not. */
+static void check_peers(struct evb_group *group)
+{
+    const struct evb_group_wire *wire = &group->all->wire;
+    int64_t since_ms = evb_clock_mono_ms() - group->checked_ms - 1;
+    int64_t silent_ms = EVB_SILENT_BEATS * wire->beat_ms;
+    bool expects_order = false;
+    EVB_LIST_EACH(&group->members, node)
+        expects_order = expects_order || evb_member_at(node)->expects_order;
+    if (group->feed || !expects_order || (group->warned & EVB_WARNED_PEER))
+        return;
+    if (group->members.next != group->members.prev) {
+        warn_of_peer(group);
+        return;
+    }
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, group->name.key);
+    EVB_WORDS(&args.values, wire->consumer,
+              EVB_NUMBER(since_ms < silent_ms ? since_ms : silent_ms));
+    evb_group_run(group, EVB_SCRIPT_PEERS, &args, on_peers);
+}
+
 void evb_group_check_conflicts(struct evb_group *group, bool first)
 {
     const char *consumer = group->all->wire.consumer, *node = group->all->bus->node;
+    if (first)
+        group->checked_ms = evb_clock_mono_ms();
+    else
+        check_peers(group);
     if (first && !(group->warned & EVB_WARNED_OVERLAP))
         check_overlap(group);
     bool adopts_key = group->feed && !*group->feed->option;

@@ -12,8 +12,10 @@
 #include "features/group/group_deliver.h"
 #include "features/group/group_pending.h"
 #include "features/group/group_reclaim.h"
+#include "features/group/group_settle.h"
 #include "features/group/group_trial.h"
 #include <evbus.h>
+#include <stdio.h>
 #include <string.h>
 
 enum {
@@ -64,7 +66,7 @@ static bool may_read(struct evb_group *group)
 /* What a dead member had comes first: slots are kept for it. */
 static int64_t room_to_read(struct evb_group *group)
 {
-    if (!may_read(group) || evb_trial_blocks_reading(group))
+    if (!may_read(group) || evb_trial_blocks_reading(group) || evb_takeover_blocks_reading(group))
         return 0;
     return evb_group_room(group) - evb_takeover_slots(group);
 }
@@ -308,6 +310,22 @@ static void settle_bell(struct evb_groups *all, const struct evb_reply *entries)
     evb_redis_run(all->redis, EVB_SCRIPT_SETTLE, &args, ignore, all);
 }
 
+/* The read was sent for a member that has left since, and its older jobs come first. */
+static void defer(struct evb_group *group, const struct evb_reply *entries)
+{
+    for (size_t i = 0; i < entries->count; i++) {
+        struct evb_group_entry entry;
+        struct evb_group_hand hand = {.times = 1};
+        evb_group_entry_read(&entry, entries->item[i]);
+        if (!entry.id)
+            continue;
+        snprintf(hand.id, sizeof hand.id, "%s", entry.id);
+        evb_group_return(group, &hand, EVB_BACK_LEFT);
+    }
+    evb_group_send(group);
+    evb_takeover_request_first(group);
+}
+
 static void take_stream(struct evb_groups *all, const struct evb_reply *stream)
 {
     if (!evb_reply_fits(stream, "[$[*.]]"))
@@ -322,6 +340,10 @@ static void take_stream(struct evb_groups *all, const struct evb_reply *stream)
         return;
     group->read.largest -= group->read.largest / 8; /* large ones are remembered for a while */
     group->read.received += (int64_t)entries->count;
+    if (entries->count > 0 && evb_takeover_blocks_reading(group)) {
+        defer(group, entries);
+        return;
+    }
     for (size_t i = 0; i < entries->count; i++) {
         int64_t bytes = (int64_t)evb_group_take(group, entries->item[i]);
         group->read.largest = bytes > group->read.largest ? bytes : group->read.largest;

@@ -22,6 +22,12 @@ void evb_takeover_request(struct evb_group *group)
     takeover->state = EVB_TAKEOVER_DUE;
 }
 
+void evb_takeover_request_first(struct evb_group *group)
+{
+    evb_takeover_request(group);
+    group->takeover.leading_steps = group->takeover.repeats ? 2 : 1;
+}
+
 /* Repeated searches are not batched, so those of idle groups would add load to a slow Redis. */
 void evb_takeover_tick(struct evb_group *group)
 {
@@ -32,6 +38,7 @@ void evb_takeover_tick(struct evb_group *group)
 void evb_takeover_cancel(struct evb_group *group)
 {
     group->takeover.state = EVB_TAKEOVER_IDLE;
+    group->takeover.leading_steps = 0;
     evb_trial_release(group);
 }
 
@@ -43,6 +50,23 @@ static bool waits_for_room(const struct evb_group *group)
 static bool waits_for_trial(const struct evb_group *group)
 {
     return group->takeover.state == EVB_TAKEOVER_WAITING && !waits_for_room(group);
+}
+
+/* The last reply was about jobs that the group's last member has left. They are no suspects. */
+static bool takes_returned(const struct evb_group *group)
+{
+    return group->takeover.from[0] == '<';
+}
+
+static int64_t suspect_room(const struct evb_group *group)
+{
+    return takes_returned(group) ? EVB_TAKEOVER_MOST : evb_trial_suspect_room(group);
+}
+
+bool evb_takeover_blocks_reading(const struct evb_group *group)
+{
+    return group->takeover.leading_steps > 0 && !waits_for_trial(group) &&
+           !evb_trial_is_running(group);
 }
 
 int64_t evb_takeover_slots(const struct evb_group *group)
@@ -69,6 +93,8 @@ static void end_step(struct evb_group *group, enum evb_takeover_state next, bool
     group->takeover.found.id[0] = '\0';
     if (group->takeover.repeats && next == EVB_TAKEOVER_IDLE)
         evb_takeover_request(group);
+    if (group->takeover.state == EVB_TAKEOVER_IDLE)
+        group->takeover.leading_steps = 0;
     if (next == EVB_TAKEOVER_IDLE && connected)
         group->takeover.was_cut = false;
     if (group->takeover.state == EVB_TAKEOVER_IDLE || waits_for_room(group)) {
@@ -152,6 +178,18 @@ static void fetch(struct evb_group *group, struct evb_reply *const found[], size
     end_step(group, EVB_TAKEOVER_WAITING, true);
 }
 
+/* A search for lost entries ("?") precedes the one for returned jobs. */
+static void count_step(struct evb_group *group, bool valid)
+{
+    struct evb_group_takeover *takeover = &group->takeover;
+    if (valid && takes_returned(group)) {
+        takeover->leading_steps = 1;
+    } else if (takeover->leading_steps > 0 && !(valid && takeover->from[0] == '?')) {
+        takeover->leading_steps--;
+        evb_group_send_soon(group->all);
+    }
+}
+
 /* See take_over.lua. After a failure, the search waits until it is requested again. */
 static void on_found(const struct evb_reply *reply, void *user)
 {
@@ -162,12 +200,14 @@ static void on_found(const struct evb_reply *reply, void *user)
     int64_t need = valid ? reply->item[3]->integer : 0;
     group->takeover.need =
         need > 0 && need <= EVB_NEEDS_ISOLATION ? (enum evb_takeover_need)need : EVB_NEEDS_NOTHING;
+    if (valid)
+        snprintf(group->takeover.from, sizeof group->takeover.from, "%s", reply->item[2]->text);
+    count_step(group, valid);
     if (!valid) {
         end_step(group, EVB_TAKEOVER_IDLE, reply != NULL);
         return;
     }
-    int64_t count = reply->item[0]->integer + (int64_t)claimed;
-    snprintf(group->takeover.from, sizeof group->takeover.from, "%s", reply->item[2]->text);
+    int64_t count = reply->item[0]->integer + (takes_returned(group) ? 0 : (int64_t)claimed);
     evb_count(&bus->metrics, EVB_COUNT_group_takeovers, count);
     if (count)
         evb_log(&bus->log, EVBUS_LOG_INFO,
@@ -196,7 +236,7 @@ static int64_t free_slots(struct evb_group *group, int64_t batch)
     int64_t room = evb_group_room(group);
     if (group->all->link.state == EVB_BLOCKING_READING && group->read.asked > 0)
         room -= group->read.asked - group->read.received;
-    int64_t suspects = evb_trial_suspect_room(group);
+    int64_t suspects = suspect_room(group);
     room = suspects < room ? suspects : room;
     return room < 1 ? 1 : room < batch ? room : batch;
 }
@@ -253,7 +293,7 @@ static void take_ordinary(struct evb_group *group)
     if (!evb_group_stands(group))
         evb_trial_release(group);
     else if (!group->all->reserves && !evb_trial_is_running(group) && evb_group_room(group) > 0 &&
-             evb_trial_suspect_room(group) > 0)
+             suspect_room(group) > 0)
         search(group, EVB_NEEDS_ROOM);
     else if (is_due)
         search(group, EVB_NEEDS_NOTHING);

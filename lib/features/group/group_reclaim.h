@@ -5,6 +5,9 @@
 
 /* Dead members may have left jobs: the next evb_group_reclaim() checks. */
 void evb_takeover_request(struct evb_group *group);
+/* The same, and nothing is read before the jobs that the group's last member has left. */
+void evb_takeover_request_first(struct evb_group *group);
+bool evb_takeover_blocks_reading(const struct evb_group *group);
 void evb_takeover_tick(struct evb_group *group); /* the periodic request */
 void evb_takeover_cancel(
     struct evb_group *group); /* the connection is lost, or the bus is closing */

@@ -157,6 +157,9 @@ static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], s
         EVB_WORDS(&args.values, entry->id);
         if (hold[i]->back == EVB_BACK_TOO_BIG)
             evb_words_printf(&args.values, "(>%zu)", wire->max_data);
+        else if (hold[i]->back == EVB_BACK_LEFT)
+            evb_words_printf(&args.values, "left %lld",
+                             (long long)wire->beat_ms * EVB_SILENT_BEATS);
         else if (has_reason(hold[i]))
             evb_words_printf(&args.values, "%s %s", back_words[hold[i]->back], hold[i]->reason);
         else
@@ -197,8 +200,16 @@ void evb_group_send(struct evb_group *group)
     send_list(group, &group->backs, &group->told_backs, send_backs);
 }
 
+/* Only one job of a key is in a pattern group's stream, so its place does not matter. */
+static bool keeps_place(const struct evb_group *group, const struct evb_hold *hold)
+{
+    return hold->entry.times == 1 && !hold->entry.key[0] && !evb_group_has_live_member(group);
+}
+
 void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold, enum evb_group_back how)
 {
+    if (how == EVB_BACK_UNBEGUN && keeps_place(group, hold))
+        how = EVB_BACK_LEFT;
     leave_member(hold);
     hold->back = how;
     move(hold, &group->backs);

@@ -17,8 +17,7 @@
 
 enum {
     ASK_EVERY_MS = 1000, /* for each group, while it has stale jobs */
-    STALL_PERIODS = 5,   /* a handler that has timed out gets so long to return */
-    SILENT_BEATS = 2     /* a member that is silent for longer is ignored */
+    STALL_PERIODS = 5    /* a handler that has timed out gets so long to return */
 };
 
 struct tally { /* of a member's jobs */
@@ -129,7 +128,7 @@ static void ask_peers(struct evb_group *group)
         return;
     group->share.check_at_ms = now_ms + ASK_EVERY_MS;
     EVB_WORDS(&args.keys, group->name.key);
-    EVB_WORDS(&args.values, wire->consumer, EVB_NUMBER(SILENT_BEATS * wire->beat_ms));
+    EVB_WORDS(&args.values, wire->consumer, EVB_NUMBER(EVB_SILENT_BEATS * wire->beat_ms));
     evb_group_run(group, EVB_SCRIPT_PEERS, &args, on_peers);
 }
 

@@ -63,6 +63,14 @@ bool evb_group_is_ready(const struct evb_groups *all)
     return evb_partition_is_ready(all->part);
 }
 
+bool evb_group_has_live_member(const struct evb_group *group)
+{
+    EVB_LIST_EACH(&group->members, node)
+        if (atomic_load(&evb_member_at(node)->sub->state) == EVB_SUB_LIVE)
+            return true;
+    return false;
+}
+
 /* A pull queue does not report when the program has finished with a job that has timed out. */
 bool evb_member_is_stalled(const struct evb_member *member)
 {

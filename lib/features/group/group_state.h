@@ -20,6 +20,7 @@ enum {
     EVB_GROUP_FROM = 64,
     EVB_GROUP_KEY = 128,   /* bytes of key= that are compared */
     EVB_FEED_KEY = 17,     /* bytes of a key's text */
+    EVB_SILENT_BEATS = 2,  /* another member that is silent for longer is ignored */
     EVB_TAKEOVER_MOST = 64 /* entries in one step */
 };
 
@@ -45,6 +46,7 @@ struct evb_member { /* the group state of one subscription */
     int64_t retries;
     int64_t size_least; /* the option `size`, or its default */
     bool by_hand;       /* pull queue: only evbus_event_ack() acknowledges */
+    bool expects_order; /* the program has chosen a key other than none */
     int64_t timeout_ms; /* 0: none */
     struct evb_job job;
     /* Owned until the member joins. Allocated in advance in case it is the first member, so that
@@ -175,7 +177,8 @@ struct evb_group_takeover { /* group_reclaim.c */
     enum evb_takeover_need need; /* as of the last reply */
     int64_t batch;               /* how many entries the latest step asked for */
     bool was_cut;                /* a fetch was lost, so this search continues singly */
-    bool repeats;                /* the current search may have begun too early */
+    int leading_steps; /* replies that reading waits for, because they may bring older jobs */
+    bool repeats;      /* the current search may have begun too early */
     char from[EVB_GROUP_FROM];   /* where it continues */
     struct evb_group_hand found; /* the entry that is being fetched; id "": none */
     int64_t asked_ms;            /* monotonic: the last call of take_over.lua */
@@ -223,6 +226,7 @@ enum evb_group_warning {
     EVB_WARNED_OVERLAP = 8,
     EVB_WARNED_BACKLOG = 16,
     EVB_WARNED_RECLAIM = 32,
+    EVB_WARNED_PEER = 64,
 };
 
 struct evb_group {        /* one for each pair of type and group name */
@@ -247,6 +251,7 @@ struct evb_group {        /* one for each pair of type and group name */
     int64_t awaiting;    /* handled jobs in `hand` that wait for their follow-ups */
     int asks;            /* pending commands; see evb_group_run() */
     unsigned warned;     /* evb_group_warning: each is logged once */
+    int64_t checked_ms;  /* monotonic: the first check for conflicts on this connection */
     bool has_timeouts;   /* a job with timeout= was delivered */
     int64_t again, dead; /* see evb_group_load */
     int64_t given_ms;    /* monotonic: earliest time at which Redis delivered the current entry */
@@ -334,6 +339,7 @@ bool evb_group_command(struct evb_group *group, const char *const words[], evb_a
 void evb_group_on_reply(const struct evb_reply *reply, void *group);       /* for an unused reply */
 struct evb_group *evb_group_find(struct evb_groups *all, const char *key); /* by stream; or NULL */
 bool evb_group_is_ready(const struct evb_groups *all);
+bool evb_group_has_live_member(const struct evb_group *group);
 /* A new job would wait behind one that has timed out. */
 bool evb_member_is_stalled(const struct evb_member *member);
 bool evb_member_accepts(const struct evb_member *member, int64_t limit); /* of jobs in flight */

@@ -5,7 +5,8 @@
 -- ARGV   {entry, how, times, idle}..., the channel that notifies members
 --          how    "unstarted" or "failed"; the same with a delay: "postponed" or "retry"; "inherited" (an earlier
 --                 process of this name died with it); "(gone)"; or the size limit that it exceeded: "(>1048576)".
---                 After "failed" and "retry", a space and the reason may follow
+--                 After "failed" and "retry", a space and the reason may follow. "left MS" is "unstarted" from a
+--                 process without members; another one that has no entries counts unless it is silent for MS
 --          times  its delivery count, including this delivery
 --          idle   the idle time to set (ms) if it stays pending; or its delay
 -- reply  how many were pending, and not given to another member since. Or -k: the byte budget was
@@ -15,6 +16,8 @@
 -- for its member, stays pending until take_over.lua claims it. Its consumer then has a name in parentheses, which is
 -- no member's: (gone), or the size limit that was too low. The notice "retry 0" announces unstarted ones.
 --
+-- Entries that the last member has left stay pending too (returned.lua).
+--
 -- An entry with a delay stays pending, for `(retry)`. Its delivery count keeps the failed attempt, which promote.lua
 -- or the takeover of an older version adds to the entry.
 --
@@ -22,6 +25,8 @@
 
 --@include group/includes/tried.lua
 --@include group/includes/parked.lua
+--@include group/includes/consumers.lua
+--@include group/includes/returned.lua
 local n, set, reasons, soonest = 0, KEYS[2], KEYS[3], math.huge
 local before = set and first_due(set)
 
@@ -46,7 +51,6 @@ end
 
 local purged_up_to
 local function delete_if_purged(id)
-  --@include group/includes/consumers.lua
   --@include includes/ids.lua
   --@include group/includes/purge_mark.lua
   if purged_up_to == nil then purged_up_to = purge_mark(consumers(KEYS[1]) or {}) or false end
@@ -55,11 +59,26 @@ local function delete_if_purged(id)
   return true
 end
 
+local is_last
+local function is_last_member(name, silent, reclaim)
+  if is_last ~= nil then return is_last end
+  is_last = true
+  for _, one in ipairs(consumers(KEYS[1]) or {}) do
+    local is_live = one.idle < silent or one.pending > 0 and one.idle < reclaim
+    if one.is_member and one.name ~= name and is_live then is_last = false end
+  end
+  return is_last
+end
+
 local needs_takeover = false
-local function give_back(id, word, times, idle)
+local function give_back(id, holder, word, times, idle)
   local how, reason = string.match(word, '^(%S*) ?(.*)$')
-  if how == 'unstarted' and delete_if_purged(id) then return end
-  if how == 'retry' or how == 'postponed' then
+  if how == 'left' and not is_last_member(holder, tonumber(reason), tonumber(idle)) then how = 'unstarted' end
+  if (how == 'unstarted' or how == 'left') and delete_if_purged(id) then return end
+  if how == 'left' then
+    redis.call('XCLAIM', KEYS[1], 'evbus', '(gone)', 0, id, 'IDLE', 2 * RETURNED_IDLE, 'RETRYCOUNT', 0, 'JUSTID')
+    needs_takeover = true
+  elseif how == 'retry' or how == 'postponed' then
     park(id, how == 'retry' and times or 0, tonumber(idle), reason)
   elseif how == 'failed' or (how == 'unstarted' and times == 1) then
     local entry = redis.call('XRANGE', KEYS[1], id, id)[1]
@@ -85,7 +104,7 @@ for i = 1, #ARGV - 3, 4 do
   local held = redis.call('XPENDING', KEYS[1], 'evbus', id, id, 1)[1]
   if held and held[4] == times and held[2] ~= RETRY then
     n = n + 1
-    give_back(id, ARGV[i + 1], times, ARGV[i + 3])
+    give_back(id, held[2], ARGV[i + 1], times, ARGV[i + 3])
   end
 end
 

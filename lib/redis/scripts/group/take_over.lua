@@ -3,12 +3,15 @@
 -- An entry that was in flight during a purge (purge_mark.lua) is deleted instead of claimed.
 --
 -- KEYS   stream; with a pattern, the line (line.lua)
--- ARGV   idle (ms), "" or a cursor, the consumer, a consumer to delete at once (then nothing is claimed or requeued)
+-- ARGV   idle (ms), "" or a cursor, the consumer, a consumer to delete at once (then nothing is claimed)
 --        or "", the grace period (ms; see below) or 0, the consumer's maximum data size (bytes), the highest need that
 --        it can meet now or 0, the most entries to claim, the consumer's retries
 -- reply  {entries requeued, consumers deleted, cursor or "", the need of the next entry or 0}, and if that entry was
 --        claimed its id, its delivery count including this delivery, and how long it has been too large for members
 --        (ms) or 0; then the ids of further claimed entries
+--
+-- Entries that the last member has left (returned.lua) are claimed first, and the cursor is then "<". Older versions
+-- would read newer entries meanwhile, so the call that deletes a consumer requeues a short backlog in its order.
 --
 -- Needs (enum evb_takeover_need):
 --   ROOM       after one crash, with two retries left: after another crash it could still run alone. These go first
@@ -31,50 +34,8 @@ local offer, most, retries = tonumber(ARGV[7]), tonumber(ARGV[8] or 1), tonumber
 local ROOM, THREAD, ISOLATION = 1, 2, 3
 local n, page = 0, 256
 
--- Requeues delivered entries that are pending for no consumer: their consumer was deleted manually, or Redis started
--- from a damaged log. If Redis reports the group's lag, the counts show whether there are any. Otherwise all pending
--- entries are scanned.
-local function lost(at, last)
-  local held = redis.call('XPENDING', KEYS[1], 'evbus', at, '+', page)
-  for i = 1, #held + 1 do
-    if i > page then return at end
-    local till = held[i] and '(' .. held[i][1] or last
-    while true do
-      local entry = redis.call('XRANGE', KEYS[1], at, till, 'COUNT', 1)[1]
-      if not entry then break end
-      redis.call('XACK', KEYS[1], 'evbus', entry[1]) -- lets XADD run at maxmemory (oom.lua)
-      anew(entry, tried(entry, 0))
-      n = n + 1
-      if n >= page or budget <= 0 then return at end
-    end
-    at = till
-  end
-end
-
--- Returns where to search for such entries, and whether to continue after one page. If the counts are inconclusive
--- and very many entries are pending, each call searches one page from a random id.
-local function suspect(group)
-  local length, last = redis.call('XLEN', KEYS[1]), group['last-delivered-id']
-  if from ~= '' then return string.sub(from, 2), true end
-  if length == group.pending + (group.lag or 0) then return end
-  if group.lag or group.pending <= 16 * page or
-      not redis.call('XRANGE', KEYS[1], '(' .. last, '+', 'COUNT', 1)[1] then
-    return '-', true
-  end
-  local first = string.match(redis.call('XRANGE', KEYS[1], '-', '+', 'COUNT', 1)[1][1], '^%d+')
-  local span = string.match(last, '^%d+') - first
-  return string.format('%.0f', first + math.floor(span * redis.call('TIME')[2] / 1000000)), false
-end
-
--- Returns a cursor if the search is not complete.
-local function recover_lost()
-  if from ~= '' and string.sub(from, 1, 1) ~= '?' then return end
-  local group = group_info(KEYS[1])
-  if not group.name then return end
-  local at, all = suspect(group)
-  at = at and lost(at, group['last-delivered-id'])
-  if at and all then return '?' .. at end
-end
+--@include group/includes/lost_entries.lua
+--@include group/includes/keep_order.lua
 
 -- Also returns the idle time of (watch), if that exists.
 local function read_consumers()
@@ -158,10 +119,10 @@ local function find_ordinary(holders)
   return ids
 end
 
-local function claim(need, ids, times, too_large_ms)
-  if need > offer then return {n, 0, '-', need} end
+local function claim(need, ids, times, too_large_ms, cursor)
+  if need > offer then return {n, 0, cursor or '-', need} end
   for _, id in ipairs(ids) do redis.call('XCLAIM', KEYS[1], 'evbus', caller, 0, id, 'RETRYCOUNT', times, 'JUSTID') end
-  return {n, 0, '-', need, ids[1], times, too_large_ms, unpack(ids, 2)}
+  return {n, 0, cursor or '-', need, ids[1], times, too_large_ms, unpack(ids, 2)}
 end
 
 local function delete_unused(holders)
@@ -177,7 +138,10 @@ local function delete_unused(holders)
   return count
 end
 
-if leaving ~= '' then return {0, delete_unused((read_consumers())), '', 0} end
+if leaving ~= '' then
+  requeue_backlog((read_consumers()))
+  return {0, delete_unused((read_consumers())), '', 0}
+end
 local go_on = recover_lost()
 if go_on then return {n, 0, go_on, 0} end
 local holders, watched = read_consumers()
@@ -187,6 +151,9 @@ if purged_up_to and not is_after(best[1], purged_up_to) then
   delete_purged(KEYS[1], KEYS[2], best[1])
   return {n, 0, '-', 0}
 end
+local returned = best and find_returned(holders, math.max(most, 1)) or {}
+for i, entry in ipairs(returned) do returned[i] = entry[1] end
+if returned[1] then return claim(ROOM, returned, 1, 0, '<') end
 if best then
   local crashes = best[4]
   local ordinary = crashes > 0 and retries >= 2 and find_ordinary(holders) or {}

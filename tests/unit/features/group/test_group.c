@@ -72,7 +72,7 @@ static char *refuse_all(char **word, int count, void *user)
 START_TEST(closes)
 {
     int closed = 0;
-    char back[] = "tell:1-1:unstarted ";
+    char back[] = "tell:1-1:left ";
     scripted_answer(server, "XREADGROUP", ENTRY("1-1", GOOD), 1);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "job", "group=g", 0);
@@ -119,7 +119,7 @@ START_TEST(closes_while_it_reads)
                                     evb_group_part_of(bus->partition)->groups);
     }
     ck_assert(run_until(base, is_closed, &closed, suite_patience(20000)));
-    ck_assert_str_eq(called, "tell:1-1:unstarted takeover:::me: ");
+    ck_assert_str_eq(called, "tell:1-1:left takeover:::me: ");
     evbus_queue_free(own_queue);
     evbus_unsubscribe(mine);
     if (reader)

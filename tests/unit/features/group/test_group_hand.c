@@ -205,7 +205,7 @@ END_TEST
 /* Who has it lets it go without a word: pulled, that is a try, and there is nothing to bury. */
 START_TEST(let_go)
 {
-    char back[] = "tell:1-1:failed ", idle[] = "tell:1-1:unstarted ";
+    char back[] = "tell:1-1:failed ", idle[] = "tell:1-1:left ";
     struct evb_group *group = join_queue(NULL, "group=g retries=0 ack=call");
     group->all->delay_ms = 1000;
     take(ONE("1-1", GOOD));

@@ -1,0 +1,6 @@
+-- A group's last member leaves its unstarted entries pending for (gone), so that they keep their place. They have no
+-- deliveries, and an idle time above any group.reclaim, so members of every version may claim them at once.
+--
+-- RETURNED_IDLE: entries that are idle for this long (ms) and have no deliveries are such entries.
+
+local RETURNED_IDLE = 86400000

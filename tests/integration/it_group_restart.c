@@ -1,0 +1,252 @@
+/* it_group_restart.c - a group's only member keeps the order of its jobs across a graceful restart,
+ * and a second member causes a warning if key= cannot order across them. */
+#include "harness/bus.h"
+#include "harness/cluster.h"
+#include "harness/recorder.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { SOON = 20000, PREFETCH = 300, HANDLED = 5 };
+enum { SHORT = 400, LONG = 1500 }; /* backlogs; a leaving member requeues at most 1,000 jobs */
+
+#define STREAM "evbus:group:{0}:g:evbus:events:job"
+
+static struct server *server; /* NULL: `url` is used */
+static const char *url;
+static struct recorder seen;
+static atomic_int repeated, warnings;
+
+static void on_log(int level, const char *line, void *user)
+{
+    (void)level, (void)user;
+    atomic_fetch_add(&warnings, strstr(line, "has a second member") && strstr(line, "glob:job"));
+}
+
+static evbus *open_bus(const char *heartbeat)
+{
+    evbus *bus =
+        server ? server_bus(server, "group.reclaim", "1d", "redis.ping.interval", heartbeat, NULL)
+               : bus_with("redis.url", url, "group.reclaim", "1d", NULL);
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
+    return bus;
+}
+
+static void end_bus(evbus *bus)
+{
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+}
+
+static int handle(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)user;
+    atomic_fetch_add(&repeated, evbus_event_attempt(event) > 1);
+    return recorder_handle(sub, event, &seen);
+}
+
+static evbus_sub *join(evbus *bus, const char *pattern, const char *options)
+{
+    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    return sub;
+}
+
+/* Creates the group with a backlog, and returns the publisher. */
+static evbus *fill(const char *pattern, int jobs)
+{
+    evbus *first = open_bus("30s"), *publisher = open_bus("30s");
+    recorder_init(&seen);
+    join(first, pattern, "group=g");
+    expect_connected(publisher, SOON);
+    end_bus(first);
+    for (int n = 1; n <= jobs; n++)
+        ck_assert_int_ge(publish_numbered(publisher, "job", 0, n), 0);
+    ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
+    return publisher;
+}
+
+static bool has_prefetched(void *sub)
+{
+    return evbus_sub_stat(sub, "queued") >= PREFETCH / 2;
+}
+
+/* Handles a few jobs, and returns a subscription that holds many more. */
+static evbus_sub *work_a_little(evbus_queue *queue, const char *pattern)
+{
+    evbus_event *event;
+    evbus_sub *sub =
+        evbus_queue_subscribe(queue, pattern, "group=g ack=explicit size=300 retries=0", 0);
+    ck_assert_msg(sub != NULL, "%s", evbus_last_error());
+    for (int i = 0; i < HANDLED; i++) {
+        ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+        handle(sub, event, NULL);
+        ck_assert_int_eq(evbus_event_ack(event), 0);
+        evbus_event_unref(event);
+    }
+    ck_assert_msg(until(has_prefetched, sub, SOON), "%lld are queued",
+                  (long long)evbus_sub_stat(sub, "queued"));
+    return sub;
+}
+
+static void run_briefly(const char *pattern)
+{
+    evbus *bus = open_bus("30s");
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = work_a_little(queue, pattern);
+    end_bus(bus);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+
+static bool has_seen(void *jobs)
+{
+    return recorder_received(&seen) >= *(int *)jobs;
+}
+
+static void finish(evbus *bus, const char *pattern, int jobs)
+{
+    join(bus, pattern, "group=g retries=0");
+    ck_assert_msg(until(has_seen, &jobs, SOON), "%ld were handled", recorder_received(&seen));
+    ck_assert_int_eq(evbus_stat(bus, "group_takeovers"), 0);
+    end_bus(bus);
+    recorder_expect_perfect(&seen, "the members", 1, &jobs);
+    ck_assert_int_eq(repeated, 0);
+    recorder_fini(&seen);
+}
+
+static void restart_twice(const char *pattern, int jobs)
+{
+    evbus *publisher = fill(pattern, jobs);
+    run_briefly(pattern);
+    run_briefly(pattern);
+    finish(open_bus("30s"), pattern, jobs);
+    end_bus(publisher);
+}
+
+/* Released members read these jobs in order, without a takeover. */
+START_TEST(short_backlog_is_requeued_in_order)
+{
+    server = server_start(NULL);
+    evbus *publisher = fill("job", SHORT);
+    run_briefly("job");
+    ck_assert_int_eq(server_command(server, "XLEN " STREAM), SHORT - HANDLED);
+    ck_assert_int_eq(server_command(server, "XGROUP DELCONSUMER " STREAM " evbus (gone)"), 0);
+    finish(open_bus("30s"), "job", SHORT);
+    end_bus(publisher);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(long_backlog_keeps_its_order)
+{
+    server = server_start(NULL);
+    restart_twice("job", LONG);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(pattern_without_a_key)
+{
+    server = server_start(NULL);
+    restart_twice("glob:job", LONG);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(in_a_cluster)
+{
+    struct cluster cluster;
+    cluster_start(&cluster, 3, false);
+    url = cluster.url;
+    restart_twice("job", SHORT);
+    restart_twice("job", LONG);
+    cluster_free(&cluster);
+}
+END_TEST
+
+START_TEST(subscribing_again)
+{
+    server = server_start(NULL);
+    evbus *bus = fill("job", LONG);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_unsubscribe(work_a_little(queue, "job"));
+    evbus_queue_free(queue);
+    finish(bus, "job", LONG);
+    server_free(server);
+}
+END_TEST
+
+/* A member of an older release would not look for jobs that stay pending. */
+START_TEST(jobs_go_to_the_end_beside_another_member)
+{
+    server = server_start(NULL);
+    evbus *publisher = fill("job", LONG);
+    server_command(server, "XREADGROUP GROUP evbus other COUNT 1 STREAMS " STREAM " >");
+    run_briefly("job");
+    ck_assert_int_eq(server_command(server, "XGROUP DELCONSUMER " STREAM " evbus (gone)"), 0);
+    end_bus(publisher);
+    recorder_fini(&seen);
+    server_free(server);
+}
+END_TEST
+
+/* ---- the warning ---- */
+
+#define KEYED "group=g deliver=workers key=attr:customer"
+
+static void watch_for_warnings(int expected)
+{
+    watch_count(&warnings, expected + 1, 200);
+    ck_assert_int_eq(warnings, expected);
+}
+
+START_TEST(second_member_causes_one_warning)
+{
+    server = server_start(NULL);
+    evbus *first = open_bus("100ms"), *second = open_bus("100ms");
+    join(first, "job", KEYED);
+    watch_for_warnings(0);
+    join(second, "job", "group=g");
+    expect_count(&warnings, 1, SOON);
+    watch_for_warnings(1);
+    end_bus(first);
+    end_bus(second);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(no_warning_without_a_broken_order)
+{
+    server = server_start(NULL);
+    evbus *first = open_bus("100ms"), *second = open_bus("100ms");
+    for (int i = 0; i < 2; i++) {
+        join(i ? second : first, "job", "group=a deliver=workers key=none");
+        join(i ? second : first, "job", "group=b");
+        join(i ? second : first, "glob:job", KEYED);
+    }
+    server_command(server, "XGROUP CREATE " STREAM " evbus 0 MKSTREAM");
+    server_command(server, "XREADGROUP GROUP evbus dead STREAMS " STREAM " 0");
+    join(first, "job", KEYED);
+    watch_for_warnings(0);
+    end_bus(first);
+    end_bus(second);
+    server_free(server);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("group restart");
+#define ADD(test) suite_add(suite, #test, test, 120)
+    ADD(short_backlog_is_requeued_in_order);
+    ADD(long_backlog_keeps_its_order);
+    ADD(pattern_without_a_key);
+    ADD(in_a_cluster);
+    ADD(subscribing_again);
+    ADD(jobs_go_to_the_end_beside_another_member);
+    ADD(second_member_causes_one_warning);
+    ADD(no_warning_without_a_broken_order);
+    return suite_run(suite, argc, argv);
+}
