@@ -23,6 +23,7 @@
 #include "base/json.h"
 #include "base/pool.h"
 #include "bus/backpressure.h"
+#include "bus/cycle.h"
 #include "bus/deliver.h"
 #include "bus/feature.h"
 #include "config/config.h"
@@ -801,6 +802,8 @@ static EVB_HOT int publish_held(struct evbus *bus, evbus_event *event, int flags
     int targets = thread ? check_event(bus, thread, event, flags) : EVBUS_ENOMEM;
     if (targets < 0)
         return targets;
+    if (thread->handling)
+        evb_cycle_note(bus, thread, event);
     if (__builtin_expect(bus->backpressure.wait_ms, 0) && !publish->extra)
         return publish_waiting(bus, thread, event, targets, flags, publish, given);
     return publish_checked(bus, thread, event, targets, flags, publish, given);

@@ -243,7 +243,8 @@ static int read_retries(const char *what, const char *text, int64_t *retries)
     return 0;
 }
 
-static int parse(struct evb_sub_options *options, enum evb_door door, const char *text)
+static int parse(struct evb_sub_options *options, const struct evbus *bus, enum evb_door door,
+                 const char *text)
 {
     char *retries = NULL;
     const struct {
@@ -289,7 +290,7 @@ static int parse(struct evb_sub_options *options, enum evb_door door, const char
         if (all[i].doors & door)
             table[count++] = all[i].option;
     table[count] = (struct evb_option){0};
-    int rc = evb_option_parse(name_of(door), text, table);
+    int rc = evb_bus_parse_options(bus, name_of(door), text, table);
     if (retries && (rc = read_retries(name_of(door), retries, &options->retries)) != 0)
         evb_sub_options_fini(options);
     evb_free(retries);
@@ -299,7 +300,7 @@ static int parse(struct evb_sub_options *options, enum evb_door door, const char
 static int read_options(struct evb_sub_options *options, const struct evbus *bus,
                         enum evb_door door, const evbus_queue *queue, const char *text)
 {
-    int rc = parse(options, door, text);
+    int rc = parse(options, bus, door, text);
     if (rc != 0)
         return rc;
     if ((door == EVB_DOOR_QUEUE_SUB && (rc = check_queued(options)) != 0) ||

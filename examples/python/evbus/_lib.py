@@ -199,6 +199,7 @@ FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_last_code": (c_int,),
     "evbus_last_obstacle": (c_int, POINTER(c_uint64)),
     "evbus_string_free": (None, c_void_p),
+    "evbus_pattern_matches": (c_int, String, String),
     "evbus_config_new": (ConfigHandle,),
     "evbus_config_free": (None, c_void_p),
     "evbus_config_get": (c_char_p, c_void_p, String),
