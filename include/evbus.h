@@ -325,6 +325,8 @@ int evbus_event_set_time_us(evbus_event *event, int64_t unix_us);
 int evbus_event_set_correlation(evbus_event *event, const char *id); /* default: the event's id */
 /* Takes over the correlation id and trace attributes of `cause`, and sets it as the input. */
 int evbus_event_set_cause(evbus_event *event, const evbus_event *cause);
+/* Records the id of the cause, if there is no event for it. Set the correlation id first. */
+int evbus_event_set_cause_id(evbus_event *event, const char *id);
 /* The delivered event `input` is acknowledged only when `event` is safe. With correlation.inherit,
  * it is also the cause; NULL: `event` inherits nothing. */
 int evbus_event_set_input(evbus_event *event, const evbus_event *input);
@@ -345,6 +347,7 @@ const char *evbus_event_version(const evbus_event *event);
 const char *evbus_event_source(const evbus_event *event);
 const char *evbus_event_node(const evbus_event *event); /* id of the publishing bus, or NULL */
 const char *evbus_event_correlation(const evbus_event *event);
+const char *evbus_event_cause_id(const evbus_event *event); /* NULL: no cause is recorded */
 /* Its text; of other values than texts, their JSON. NULL: not set. */
 const char *evbus_event_attr(const evbus_event *event, const char *name);
 /* 1: the attribute is a number, a boolean, an object or an array; 0: it is text, or not set. */

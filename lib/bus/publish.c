@@ -25,6 +25,7 @@
 #include "bus/deliver.h"
 #include "bus/feature.h"
 #include "config/config.h"
+#include "event/event_cause.h"
 #include "local/accumulator.h"
 #include "local/cause.h"
 #include "local/follow_up.h"
@@ -792,7 +793,10 @@ static int publish_traced(struct evbus *bus, evbus_event *event, int flags,
 
 int evb_publish_inherit(const struct evbus *bus, evbus_event *event)
 {
-    return evb_metrics_watches(&bus->metrics) & EVB_WATCH_INHERIT ? evb_cause_apply(event) : 0;
+    if (!(evb_metrics_watches(&bus->metrics) & EVB_WATCH_INHERIT))
+        return 0;
+    evb_event_mark_cause(event);
+    return evb_cause_apply(event);
 }
 
 static inline bool is_watched(const struct evbus *bus)

@@ -41,6 +41,7 @@ static const unsigned char slot_kinds[EVB_SLOT_COUNT] = {
     [EVB_SLOT_EXACT_TIME] = EVB_KIND_NUMBER,
     [EVB_SLOT_EXACT_SOURCE] = EVB_KIND_STRING,
     [EVB_SLOT_PACKED_ATTRS] = EVB_KIND_STRING,
+    [EVB_SLOT_CAUSE] = EVB_KIND_STRING,
 };
 
 /* A bus's id: this library has written the envelope. */
@@ -327,6 +328,20 @@ static int take_source(struct evb_scan *scan)
     return take_text(scan, EVB_SLOT_EXACT_SOURCE, &scan->event->source);
 }
 
+/* Only the top-level key counts. Older buses read it as an attribute, and write that into attrs
+ * when they forward a copy. */
+static int take_cause(struct evb_scan *scan)
+{
+    evbus_event *event = scan->event;
+    struct evb_text id = {NULL, 0};
+    if (!event->correlation.ptr)
+        return take_other(scan, EVB_SLOT_CAUSE);
+    int error = take_text(scan, EVB_SLOT_CAUSE, &id);
+    if (id.ptr && evb_event_set_flow(event, event->correlation, id.ptr) != 0)
+        return out_of_memory(scan);
+    return error;
+}
+
 static int take_base64(struct evb_scan *scan)
 {
     struct evb_scan_value *value = &scan->slots[EVB_SLOT_BYTES];
@@ -460,6 +475,8 @@ static int take_envelope(struct evb_scan *scan)
     error = error ? error : take_text(scan, EVB_SLOT_VERSION, &event->version);
     error = error ? error : take_source(scan);
     error = error ? error : take_text(scan, EVB_SLOT_CORRELATION, &event->correlation);
+    if (!error && slots[EVB_SLOT_CAUSE].kind)
+        error = take_cause(scan);
     error = error ? error : take_node(scan);
     event->has_digest = is_bare && !event->seq && scan->typed;
     error = error ? error : take_position(scan);

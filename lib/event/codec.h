@@ -1,8 +1,8 @@
 /*
  * codec.h - the envelope: a writer of its own and a scanner of its own; one pass each.
  * Keys in this order: node local seq eventId type version timestamp ttl source correlationId
- * replyTo inReplyTo error deadline attrs data|dataBase64. Written on the publisher's thread, read
- * on the loop. Other programs may want other forms of it: struct evb_form.
+ * replyTo inReplyTo error deadline attrs evbuscause data|dataBase64. Written on the publisher's
+ * thread, read on the loop. Other programs may want other forms of it: struct evb_form.
  *
  * What a reader takes for an envelope: an object with data, payload, metadata (the first of these
  * that is there is the data) or dataBase64; or with specversion; or with eventId, type and version.

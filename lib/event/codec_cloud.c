@@ -220,5 +220,8 @@ void evb_cloud_put_body(struct evb_buf *out, const evbus_event *event)
     if (event->ttl_ms > 0)
         evb_buf_printf(out, ",\"" EVB_OWN_KEY "ttl\":\"%" PRId64 "\"", event->ttl_ms);
     put_attrs(out, event);
+    const char *cause_id = evb_event_cause_id(event);
+    if (cause_id)
+        put_pair(out, EVB_CAUSE_KEY, (struct evb_text){cause_id, (uint32_t)strlen(cause_id)});
     put_data(out, event);
 }

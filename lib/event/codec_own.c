@@ -20,7 +20,7 @@ bool evb_is_node(const char *text)
 
 struct envelope {
     const char *p, *end;
-    struct evb_text node, id, version, source, correlation, data, at;
+    struct evb_text node, id, version, source, correlation, cause, data, at;
     uint64_t seq;
     struct evb_position position;
     int64_t time_us;
@@ -85,12 +85,18 @@ static bool take_time(struct envelope *in)
     return true;
 }
 
+static bool take_cause(struct envelope *in)
+{
+    return in->correlation.ptr && take_text(in, ",\"" EVB_CAUSE_KEY "\":\"", &in->cause) &&
+           lead(in, ",\"data\":");
+}
+
 /* The data extends to the last brace, or to the position member before it. */
 static bool take_data(struct envelope *in, bool check)
 {
     static const char key[] = ",\"position\":\"";
     const char *why;
-    if (!lead(in, ",\"data\":") || in->end[-1] != '}' || evb_json_space(in->p, in->end) != in->p)
+    if (in->end[-1] != '}' || evb_json_space(in->p, in->end) != in->p)
         return false;
     const char *end = in->end - 1;
     size_t at = evb_scan_position(in->p, (size_t)(in->end - in->p), &in->position);
@@ -122,13 +128,17 @@ bool evb_codec_read_own(evbus_event *event, char *begin, char *end, bool check)
         return false;
     if (!take_text(&in, ",\"correlationId\":\"", &in.correlation) && in.correlation.ptr)
         return false;
-    if (!take_data(&in, check))
+    if (!(lead(&in, ",\"data\":") || take_cause(&in)) || !take_data(&in, check))
         return false;
     event->node = finish(in.node);
     event->id = finish(in.id);
     event->version = finish(in.version);
     event->source = finish(in.source);
     event->correlation = finish(in.correlation);
+    if (in.cause.ptr) { /* over its key: see evb_event_cause_id() */
+        event->has_cause = true;
+        memmove((char *)evb_event_cause_id(event), finish(in.cause).ptr, in.cause.length + 1);
+    }
     event->data = finish(in.data);
     event->is_json = event->has_time = true;
     event->time_us = in.time_us;

@@ -51,6 +51,7 @@ static const struct key {
     {NAMED(EVB_OWN_KEY "ttl"), EVB_SLOT_TTL},
     {NAMED(EVB_OWN_KEY "source"), EVB_SLOT_EXACT_SOURCE},
     {NAMED(EVB_OWN_KEY "attrs"), EVB_SLOT_PACKED_ATTRS},
+    {NAMED(EVB_CAUSE_KEY), EVB_SLOT_CAUSE},
 };
 
 struct evb_text evb_scan_key(const struct evb_scan *scan, enum evb_scan_slot slot)

@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #define EVB_OWN_KEY       "evbus" /* keys that begin so are this library's */
+#define EVB_CAUSE_KEY     EVB_OWN_KEY "cause"
 #define EVB_CONTENT_TYPE  "datacontenttype"
 #define EVB_CONTENT_BYTES "application/octet-stream"
 
@@ -51,6 +52,7 @@ enum evb_scan_slot {
     EVB_SLOT_EXACT_TIME,
     EVB_SLOT_EXACT_SOURCE,
     EVB_SLOT_PACKED_ATTRS,
+    EVB_SLOT_CAUSE,
     EVB_SLOT_COUNT
 };
 

@@ -209,6 +209,11 @@ static void put_body(struct evb_buf *out, const evbus_event *event, struct evb_f
         put_exchange(out, event->exchange);
     if (event->attr_count)
         put_attrs(out, event, form.beside);
+    if (event->has_cause) { /* last, so that the keys before it stay where scripts expect them */
+        const char *cause_id = evb_event_cause_id(event);
+        put_text(out, ",\"" EVB_CAUSE_KEY "\":");
+        evb_json_quote(out, cause_id, strlen(cause_id));
+    }
     put_data(out, event, form);
 }
 
@@ -228,6 +233,8 @@ size_t evb_codec_size(const evbus_event *event)
     if (event->exchange)
         size += (size_t)event->exchange->reply_to.length + event->exchange->in_reply_to.length +
                 event->exchange->error.length + 80;
+    if (event->has_cause)
+        size += sizeof ",\"" EVB_CAUSE_KEY "\":\"\"" + strlen(evb_event_cause_id(event));
     size_t data = event->data.length;
     return size + (event->is_json ? data : data / 3 * 4 + 4);
 }

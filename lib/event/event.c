@@ -8,6 +8,7 @@
 #include "base/pool.h"
 #include "base/way.h"
 #include "event/match.h"
+#include <assert.h>
 #include <sched.h>
 #include <string.h>
 
@@ -377,6 +378,7 @@ static evbus_event *view_of(evbus_event *base, size_t room)
     view->source = base->source;
     view->node = base->node;
     view->correlation = base->correlation;
+    view->has_cause = base->has_cause;
     view->data = base->data;
     view->exchange = base->exchange;
     view->id = evb_event_id(base);
@@ -506,6 +508,11 @@ const char *evbus_event_node(const evbus_event *event)
 const char *evbus_event_correlation(const evbus_event *event)
 {
     return given(event) ? evb_event_correlation(event).ptr : NULL;
+}
+
+const char *evbus_event_cause_id(const evbus_event *event)
+{
+    return given(event) ? evb_event_cause_id(event) : NULL;
 }
 
 static const struct evb_attr *attr_named(const evbus_event *event, const char *name)
@@ -745,7 +752,18 @@ int evbus_event_set_correlation(evbus_event *event, const char *id)
     int error = building(event);
     if (!error)
         error = text_check("an event's correlation id", id, 1, EVB_TEXT_MAX, false);
-    return error ? error : field_set(event, &event->correlation, id, strlen(id));
+    return error ? error
+                 : evb_event_set_flow(event, (struct evb_text){id, (uint32_t)strlen(id)}, NULL);
+}
+
+int evbus_event_set_cause_id(evbus_event *event, const char *id)
+{
+    int error = building(event);
+    if (!error)
+        error = text_check("the id of an event's cause", id, 1, EVB_TEXT_MAX, false);
+    if (!error && !event->correlation.ptr)
+        error = evb_fail(EVBUS_EINVAL, "set the event's correlation id before the id of its cause");
+    return error ? error : evb_event_set_flow(event, event->correlation, id);
 }
 
 int evb_event_check_building(const evbus_event *event)
@@ -753,10 +771,23 @@ int evb_event_check_building(const evbus_event *event)
     return building(event);
 }
 
-int evb_event_copy_correlation(evbus_event *to, const evbus_event *from)
+int evb_event_set_flow(evbus_event *event, struct evb_text correlation, const char *cause_id)
 {
-    struct evb_text id = evb_event_correlation(from);
-    return field_set(to, &to->correlation, id.ptr, id.length);
+    char both[2 * (EVB_TEXT_MAX + 1)];
+    struct evb_text text = correlation;
+    if (cause_id) {
+        size_t length = strlen(cause_id);
+        assert(correlation.length <= EVB_TEXT_MAX && length <= EVB_TEXT_MAX);
+        copy_text(both, correlation.ptr, correlation.length);
+        memcpy(both + correlation.length + 1, cause_id, length);
+        text = (struct evb_text){both, correlation.length + 1 + (uint32_t)length};
+    }
+    int error = field_set(event, &event->correlation, text.ptr, text.length);
+    if (error)
+        return error;
+    event->correlation.length = correlation.length;
+    event->has_cause = cause_id != NULL;
+    return 0;
 }
 
 /* What evbus_event_field() has found in the old data ends with it. */

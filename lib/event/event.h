@@ -134,13 +134,14 @@ struct evbus_event {
     uint32_t spare_room; /* bytes at `spare` */
     uint16_t attr_count, attr_room;
     bool echo;                    /* of a received one: own, delivered here when published */
-    atomic_bool heritable;        /* not fixed: a bus with correlation.inherit has delivered it */
+    atomic_bool heritable;        /* not fixed: see evb_event_mark_cause() */
     uint8_t schedule;             /* enum evb_schedule */
     bool bus_source : 1;          /* source was not given, and is the bus's */
     bool names_input : 1;         /* evbus_event_set_input() was called for it */
     bool cloud : 1;               /* it was received as a CloudEvent */
     bool is_input : 1;            /* see `input` */
     bool has_digest : 1;          /* see evb_event_digest() */
+    bool has_cause : 1;           /* see evb_event_cause_id() */
     uint32_t type_hash;           /* 0: see evb_event_type_hash() */
     uint64_t seq;                 /* of a received event; 0: none */
     struct evb_position position; /* loop only; none without history */
@@ -168,6 +169,13 @@ struct evbus_event {
 static inline const char *evb_event_digest(const struct evbus_event *event)
 {
     return event->has_digest ? event->digest : "";
+}
+
+/* The id of the event's cause, or NULL. It is stored after the NUL of `correlation`, so that events
+ * without a cause need no field for it. */
+static inline const char *evb_event_cause_id(const evbus_event *event)
+{
+    return event->has_cause ? event->correlation.ptr + event->correlation.length + 1 : NULL;
 }
 
 /* Half of the type's evb_hash(). Who makes many events of a type knows it already. */
@@ -219,7 +227,9 @@ int64_t evb_event_time_left_ms(const evbus_event *event);
 struct evb_text evb_event_id(const evbus_event *event); /* no length and "" while it has none */
 /* The correlation, or the id; no length and "" when there is neither yet. */
 struct evb_text evb_event_correlation(const evbus_event *event);
-int evb_event_copy_correlation(evbus_event *to, const evbus_event *from); /* 0, or EVBUS_E* */
+/* Copies a correlation id and a cause's id (NULL: none), which may be the event's current ones. 0,
+ * or EVBUS_E*. */
+int evb_event_set_flow(evbus_event *event, struct evb_text correlation, const char *cause_id);
 int evb_event_check_building(const evbus_event *event); /* an error if it is NULL or published */
 
 /* Takes time, source and node for what was not given, once. EVBUS_EINVAL: published before.

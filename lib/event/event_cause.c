@@ -26,16 +26,25 @@ bool evb_event_is_cause(const evbus_event *event)
 {
     while (event && !atomic_load_explicit(&event->heritable, memory_order_relaxed))
         event = event->base;
-    return event != NULL;
+    return event && atomic_load_explicit(&event->frozen, memory_order_relaxed);
+}
+
+/* A cause is in the same flow, and an event that is forwarded with its id is not its own effect. */
+static bool lacks_cause(const evbus_event *event, struct evb_text correlation, const char *cause_id)
+{
+    return !event->has_cause && strcmp(event->correlation.ptr, correlation.ptr) == 0 &&
+           !(event->id.ptr && strcmp(event->id.ptr, cause_id) == 0);
 }
 
 int evb_event_inherit(evbus_event *event, const evbus_event *cause)
 {
+    struct evb_text correlation = evb_event_correlation(cause);
+    const char *id = cause->type.ptr ? evb_event_id(cause).ptr : evb_event_cause_id(cause);
     if (event->correlation.ptr)
-        return 0;
+        return lacks_cause(event, correlation, id) ? evb_event_set_flow(event, correlation, id) : 0;
     if (!evbus_event_attr(event, trace[0]) && copy_trace(event, cause) == EVBUS_ENOMEM)
         return EVBUS_ENOMEM;
-    return evb_event_copy_correlation(event, cause);
+    return evb_event_set_flow(event, correlation, id);
 }
 
 int evbus_event_set_input(evbus_event *event, const evbus_event *input)
@@ -68,7 +77,8 @@ int evbus_event_set_cause(evbus_event *event, const evbus_event *cause)
     if (event->attr_count + more > EVB_ATTR_MAX)
         return evb_fail(EVBUS_EFULL, "an event has at most %d attributes: no room for the trace",
                         EVB_ATTR_MAX);
-    error = evb_event_copy_correlation(event, cause);
+    error = evb_event_set_flow(event, evb_event_correlation(cause),
+                               evb_event_is_cause(cause) ? evb_event_id(cause).ptr : NULL);
     error = error ? error : copy_trace(event, cause);
     return error ? error : evbus_event_set_input(event, cause);
 }

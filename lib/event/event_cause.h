@@ -3,11 +3,15 @@
 #define EVB_EVENT_CAUSE_H
 #include "event/event.h"
 
-/* A bus with correlation.inherit is delivering the event. System events stay unmarked. */
+/* A bus with correlation.inherit is delivering or publishing the event. System events stay
+ * unmarked. */
 void evb_event_mark_cause(evbus_event *event);
-bool evb_event_is_cause(const evbus_event *event); /* it, or what it is a view of, is marked */
+/* True if it is published, and it or the event that it is a view of is marked. */
+bool evb_event_is_cause(const evbus_event *event);
 /* If the building event has no correlation id, copies that of `cause`, and its trace context if the
- * event has none and there is room. 0, or EVBUS_ENOMEM. */
+ * event has none and there is room. If both are then in one flow, records the cause's id, unless
+ * the event has a cause. An event without a type, which has only inherited from a cause, stands for
+ * that cause. 0, or EVBUS_ENOMEM. */
 int evb_event_inherit(evbus_event *event, const evbus_event *cause);
 
 #endif

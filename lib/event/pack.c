@@ -108,6 +108,8 @@ static void put_fields(struct writer *out, const evbus_event *event)
     put_member(out, ",\"position\":", text_of(evbus_event_position(event)));
     put_member(out, ",\"timestamp\":", text_of(evbus_event_timestamp(event)));
     put_attrs(out, event);
+    if (event->has_cause)
+        put_member(out, ",\"cause_id\":", text_of(evb_event_cause_id(event)));
     PUT(out, "}");
 }
 

@@ -94,6 +94,8 @@ static inline evbus_event *fuzz_republish(const evbus_event *from)
         evbus_event_set_source(event, from->source.ptr);
     if (from->correlation.ptr)
         evbus_event_set_correlation(event, from->correlation.ptr);
+    if (from->has_cause)
+        evbus_event_set_cause_id(event, evbus_event_cause_id(from));
     evbus_event_set_version(event, from->version.ptr);
     evbus_event_set_time_us(event, from->time_us);
     evbus_event_set_ttl(event, from->ttl_ms);

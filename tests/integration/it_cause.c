@@ -54,21 +54,37 @@ static void publish(evbus_event *event)
     evbus_event_unref(event);
 }
 
+static const char *input_id(const char *correlation)
+{
+    static char id[64];
+    snprintf(id, sizeof id, "in-%s", correlation);
+    return id;
+}
+
 static void send_input(const char *correlation)
 {
     evbus_event *event = evbus_event_new("in");
+    ck_assert_int_eq(evbus_event_set_id(event, input_id(correlation)), 0);
     ck_assert_int_eq(evbus_event_set_correlation(event, correlation), 0);
     ck_assert_int_eq(evbus_event_set_attr(event, "traceparent", TRACE), 0);
     publish(event);
 }
 
-/* `correlation` NULL: the event starts a new flow. */
+/* `correlation` NULL: the event starts a new flow. Without a trace, it has no cause. */
 static void expect_output(const char *correlation, const char *trace)
 {
     evbus_event *event = take(outputs);
     ck_assert_str_eq(evbus_event_correlation(event),
                      correlation ? correlation : evbus_event_id(event));
     ck_assert_pstr_eq(evbus_event_attr(event, "traceparent"), trace);
+    ck_assert_pstr_eq(evbus_event_cause_id(event), trace ? input_id(correlation) : NULL);
+    evbus_event_unref(event);
+}
+
+static void expect_cause(const char *id)
+{
+    evbus_event *event = take(outputs);
+    ck_assert_pstr_eq(evbus_event_cause_id(event), id);
     evbus_event_unref(event);
 }
 
@@ -207,8 +223,113 @@ START_TEST(event_without_room_for_the_trace_is_published)
     for (int i = 0; evbus_event_set_attr(event, name, "") == 0; i++)
         snprintf(name, sizeof name, "a%d", i);
     publish(event);
-    expect_output("flow", NULL);
+    expect_cause("in-flow");
     evbus_event_unref(input);
+}
+END_TEST
+
+START_TEST(event_of_the_same_flow_records_its_cause)
+{
+    start(_i ? "yes" : "no");
+    inputs = queue_of("in", NULL);
+    send_input("flow");
+    evbus_event *input = take(inputs), *first = evbus_event_new("out"), *event;
+    ck_assert_int_eq(evbus_event_set_correlation(first, "flow"), 0);
+    publish(evbus_event_ref(first));
+    expect_cause(_i ? "in-flow" : NULL);
+    ck_assert_int_eq(evbus_event_set_cause(event = evbus_event_new("out"), first), 0);
+    publish(event);
+    expect_cause(_i ? evbus_event_id(first) : NULL);
+    ck_assert_int_eq(evbus_event_set_cause(event = evbus_event_new("out"), input), 0);
+    ck_assert_int_eq(evbus_event_set_correlation(event, "new"), 0);
+    publish(event);
+    expect_cause(NULL);
+    event = evbus_event_copy(first);
+    ck_assert_ptr_null(evbus_event_cause_id(event));
+    ck_assert_int_eq(evbus_event_set_id(event, "in-flow"), 0); /* forwarded */
+    publish(event);
+    expect_cause(NULL);
+    evbus_event_unref(first);
+    evbus_event_unref(input);
+}
+END_TEST
+
+static evbus_event *effect_of(const char *cause_id, int attributes)
+{
+    evbus_event *event = evbus_event_new("out");
+    char name[16];
+    ck_assert_int_eq(evbus_event_set_cause_id(event, cause_id), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_event_set_correlation(event, "flow"), 0);
+    ck_assert_int_eq(evbus_event_set_cause_id(event, cause_id), 0);
+    ck_assert_int_eq(evbus_event_set_json(event, "1", 1), 0);
+    for (int i = 0; i < attributes; i++) {
+        snprintf(name, sizeof name, "a%d", i);
+        ck_assert_int_eq(evbus_event_set_attr(event, name, "v"), 0);
+    }
+    return event;
+}
+
+static const char *const formats[][2] = {{"wire.attributes", "attrs"},
+                                         {"wire.attributes", "beside"},
+                                         {"wire.format", "cloudevents"},
+                                         {"wire.data", "payload"},
+                                         {"publish.coalesce", "yes"}};
+
+START_TEST(every_format_carries_the_cause)
+{
+    static const struct {
+        const char *id;
+        int attributes;
+    } all[] = {
+        {"c", 0}, {"a \"quoted\" id", 0}, {"c", 64}, {"an id that is longer than its key", 0}};
+    start("no");
+    evbus *other = server_bus(server, formats[_i][0], formats[_i][1], NULL);
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
+        evbus_event *event = effect_of(all[i].id, all[i].attributes);
+        ck_assert_int_gt(evbus_publish_event(other, event, 0), 0);
+        evbus_event_unref(event);
+    }
+    for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
+        evbus_event *event = take(outputs);
+        ck_assert_pstr_eq(evbus_event_cause_id(event), all[i].id);
+        ck_assert_str_eq(evbus_event_correlation(event), "flow");
+        ck_assert_str_eq(evbus_event_data(event, NULL), "1");
+        ck_assert_int_eq(evbus_event_attr_count(event), all[i].attributes);
+        evbus_event_unref(event);
+    }
+    bus_end(other);
+}
+END_TEST
+
+/* An older bus reads the key as an attribute, and publishes it as such. */
+START_TEST(forwarded_attribute_is_no_cause)
+{
+    start("no");
+    evbus *other = server_bus(server, formats[_i][0], formats[_i][1], NULL);
+    evbus_event *event = evbus_event_new("out");
+    ck_assert_int_eq(evbus_event_set_attr(event, "evbuscause", "stale"), 0);
+    ck_assert_int_gt(evbus_publish_event(other, event, 0), 0);
+    evbus_event_unref(event);
+    expect_cause(NULL);
+    bus_end(other);
+}
+END_TEST
+
+START_TEST(retried_dead_letter_keeps_the_cause)
+{
+    start("yes");
+    inputs = queue_of("out", "group=g");
+    publish(effect_of("c", 0));
+    evbus_event *job = take(inputs);
+    ck_assert_int_eq(evbus_event_reject(job, "invalid"), 0);
+    evbus_event_unref(job);
+    expect_stat(bus, "group_dead", 1, SOON);
+    evbus_list *letters = evbus_history(bus, "type=out.dead source=redis", SOON);
+    ck_assert_int_eq(evbus_dead_retry(bus, evbus_list_at(letters, 0), SOON), 1);
+    evbus_list_free(letters);
+    job = take(inputs);
+    ck_assert_pstr_eq(evbus_event_cause_id(job), "c");
+    evbus_event_unref(job);
 }
 END_TEST
 
@@ -254,6 +375,10 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, input_names_one_of_several_events, 0, 2);
     tcase_add_test(tests, program_takes_precedence);
     tcase_add_test(tests, event_without_room_for_the_trace_is_published);
+    tcase_add_loop_test(tests, event_of_the_same_flow_records_its_cause, 0, 2);
+    tcase_add_loop_test(tests, every_format_carries_the_cause, 0, sizeof formats / sizeof *formats);
+    tcase_add_loop_test(tests, forwarded_attribute_is_no_cause, 0, 3);
+    tcase_add_test(tests, retried_dead_letter_keeps_the_cause);
     tcase_add_test(tests, other_threads_inherit_nothing);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);

@@ -334,6 +334,7 @@ static void null_events_and_settings(void)
     judge("set_source", NULL, evbus_event_set_source(NULL, "x"), wrong);
     judge("set_time_us", NULL, evbus_event_set_time_us(NULL, 1), wrong);
     judge("set_correlation", NULL, evbus_event_set_correlation(NULL, "x"), wrong);
+    judge("set_cause_id", NULL, evbus_event_set_cause_id(NULL, "x"), wrong);
     judge("set_cause", NULL, evbus_event_set_cause(NULL, published), wrong);
     judge("set_json", NULL, evbus_event_set_json(NULL, "1", 1), wrong);
     judge("set_bytes", NULL, evbus_event_set_bytes(NULL, "1", 1), wrong);

@@ -61,6 +61,7 @@ static int take_fields(evbus_event *event, const evbus_event *letter)
     event->data = letter->data;
     event->version = letter->version;
     event->correlation = evb_event_correlation(letter);
+    event->has_cause = letter->has_cause;
     event->id = attr_text(letter, "dead.id");
     event->source = attr_text(letter, "dead.source");
     event->has_time = time.ptr && evb_time_read(time.ptr, time.length, &event->time_us) == 0;

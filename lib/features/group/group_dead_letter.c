@@ -93,6 +93,8 @@ static evbus_event *letter_of(const evbus_event *event, const struct evb_dead *d
         rc = evbus_event_set_version(letter, event->version.ptr);
     if (rc == 0 && event)
         rc = evbus_event_set_cause(letter, event);
+    if (rc == 0 && event) /* for a retry; dead.id names the event itself */
+        rc = evb_event_set_flow(letter, evb_event_correlation(event), evb_event_cause_id(event));
     if (rc == 0 && event)
         rc = copy_attrs(letter, event);
     if (rc == 0)

@@ -258,6 +258,7 @@ extern "C" {
     pub fn evbus_event_set_time_us(event: *mut evbus_event, unix_us: i64) -> c_int;
     pub fn evbus_event_set_correlation(event: *mut evbus_event, id: *const c_char) -> c_int;
     pub fn evbus_event_set_cause(event: *mut evbus_event, cause: *const evbus_event) -> c_int;
+    pub fn evbus_event_set_cause_id(event: *mut evbus_event, id: *const c_char) -> c_int;
     pub fn evbus_event_set_input(event: *mut evbus_event, input: *const evbus_event) -> c_int;
     pub fn evbus_event_set_json(
         event: *mut evbus_event,
@@ -288,6 +289,7 @@ extern "C" {
     pub fn evbus_event_source(event: *const evbus_event) -> *const c_char;
     pub fn evbus_event_node(event: *const evbus_event) -> *const c_char;
     pub fn evbus_event_correlation(event: *const evbus_event) -> *const c_char;
+    pub fn evbus_event_cause_id(event: *const evbus_event) -> *const c_char;
     pub fn evbus_event_attr(event: *const evbus_event, name: *const c_char) -> *const c_char;
     pub fn evbus_event_attr_is_json(event: *const evbus_event, name: *const c_char) -> c_int;
     pub fn evbus_events_pack(

@@ -119,7 +119,7 @@ end
 -- At the top level, these names are not attributes.
 local own_names = ' node local seq eventId type version timestamp ttl source correlationId replyTo' ..
     ' inReplyTo error deadline attrs position specversion id time correlationid evbusseq evbustime' ..
-    ' evbusttl evbussource evbusattrs '
+    ' evbusttl evbussource evbusattrs evbuscause '
 local function key_text(option, event, event_type)
   if option == 'type' then return event_type end
   if option == 'all' then return '' end
