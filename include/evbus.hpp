@@ -203,6 +203,7 @@ public:
     event &set_version(const text &version) { return set(evbus_event_set_version(raw_, version)); }
     event &set_correlation(const text &id) { return set(evbus_event_set_correlation(raw_, id)); }
     event &set_cause(const event &cause) { return set(evbus_event_set_cause(raw_, cause.raw_)); }
+    event &set_cause_id(const text &id) { return set(evbus_event_set_cause_id(raw_, id)); }
     event &set_input(const event &input) { return set(evbus_event_set_input(raw_, input.raw_)); }
     event &set_ttl(milliseconds ttl) { return set(evbus_event_set_ttl(raw_, ttl.count())); }
     event &set_delay(milliseconds delay) { return set(evbus_event_set_delay(raw_, delay.count())); }
@@ -217,6 +218,7 @@ public:
     std::string_view source() const { return view(evbus_event_source(raw_)); }
     std::string_view version() const { return view(evbus_event_version(raw_)); }
     std::string_view correlation() const { return view(evbus_event_correlation(raw_)); }
+    std::string_view cause_id() const { return view(evbus_event_cause_id(raw_)); }
     std::optional<std::string_view> node() const { return maybe(evbus_event_node(raw_)); }
     std::optional<std::string_view> position() const { return maybe(evbus_event_position(raw_)); }
     std::optional<std::string_view> attr(const text &name) const

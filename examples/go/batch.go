@@ -8,7 +8,7 @@ package evbus
 // Each call from Go costs as much as ten of the library's accessors, so these functions read whole batches.
 
 enum { BATCH_SIZE = 64 };
-enum { TYPE, ID, SOURCE, VERSION, CORRELATION, NODE, POSITION, TEXTS };
+enum { TYPE, ID, SOURCE, VERSION, CORRELATION, NODE, POSITION, CAUSE_ID, TEXTS };
 
 struct fields {
 	const char *texts[TEXTS], *data;
@@ -34,7 +34,7 @@ static struct fields fields_of(const evbus_event *event)
 		.texts = {
 			evbus_event_type(event), evbus_event_id(event), evbus_event_source(event),
 			evbus_event_version(event), evbus_event_correlation(event), evbus_event_node(event),
-			evbus_event_position(event),
+			evbus_event_position(event), evbus_event_cause_id(event),
 		},
 		.time_us = evbus_event_time_us(event),
 		.ttl_ms = evbus_event_ttl(event),
@@ -150,6 +150,7 @@ func (e *Event) copyFields(raw *C.evbus_event, all *C.struct_fields) {
 	}
 	e.Type, e.ID, e.Source, e.Version = next(C.TYPE), next(C.ID), next(C.SOURCE), next(C.VERSION)
 	e.Correlation, e.Node, e.Position = next(C.CORRELATION), next(C.NODE), next(C.POSITION)
+	e.CauseID = next(C.CAUSE_ID)
 	e.Data = C.GoBytes(unsafe.Pointer(all.data), C.int(all.data_length))
 	e.Binary = all.data != nil && all.is_json == 0
 	e.Time = time.UnixMicro(int64(all.time_us))

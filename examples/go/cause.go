@@ -10,6 +10,7 @@ var traceAttrs = [...]string{"traceparent", "tracestate"}
 // causeIDs is what a handler's event passes on with the setting correlation.inherit. It is a copy, because the
 // handler may change the event, and an early Ack releases the library's.
 type causeIDs struct {
+	id          string
 	correlation string
 	trace       [len(traceAttrs)]string
 }
@@ -19,20 +20,30 @@ func (e *Event) causeIDs() *causeIDs {
 	if strings.HasPrefix(e.Type, "evbus.") {
 		return nil
 	}
-	ids := &causeIDs{correlation: e.Correlation}
+	ids := &causeIDs{id: e.ID, correlation: e.Correlation}
 	for i, name := range traceAttrs {
 		ids.trace[i] = e.Attrs[name]
 	}
 	return ids
 }
 
-// passOn sets the ids in raw, the library's form of event, unless that has its own. As in C, an attribute that does
-// not fit is left out. ids may be nil.
+// passOn sets the ids in raw, the library's form of event, unless that is in another flow or is the handled event
+// itself. The ids of SetCause take precedence. As in C, an attribute that does not fit is left out. ids may be nil.
 func (ids *causeIDs) passOn(event *Event, raw *C.evbus_event) {
-	if ids == nil || event.Correlation != "" {
+	if event.cause.ids != nil {
+		ids = event.cause.ids
+	}
+	if ids == nil {
+		return
+	}
+	if event.Correlation != "" {
+		if event.Correlation == ids.correlation && (event.ID != ids.id || ids == event.cause.ids) {
+			C.evbus_event_set_cause_id(raw, text(ids.id))
+		}
 		return
 	}
 	C.evbus_event_set_correlation(raw, text(ids.correlation))
+	C.evbus_event_set_cause_id(raw, text(ids.id))
 	for i, name := range traceAttrs {
 		if ids.trace[i] != "" && event.Attrs[traceAttrs[0]] == "" {
 			C.evbus_event_set_attr(raw, text(name), text(ids.trace[i]))

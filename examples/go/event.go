@@ -27,6 +27,7 @@ type Event struct {
 	// of events that have come
 	Node     string // the bus that published it; empty for other software
 	Position string // in the history
+	CauseID  string // of the event that caused it, if its publisher has the setting correlation.inherit
 	Attempt  int    // of a group: 1 for the first delivery
 	Origin   Origin
 	Deadline time.Time // of a request; zero if it has none
@@ -120,6 +121,7 @@ func (e *Event) AttrJSON(name string) json.RawMessage {
 // acknowledged. See "man 7 evbus_languages".
 func (e *Event) SetCause(cause *Event) {
 	e.Correlation, e.cause = cause.Correlation, cause.input()
+	e.cause.ids = cause.causeIDs()
 	for _, name := range traceAttrs {
 		if value, ok := cause.Attrs[name]; ok {
 			e.setAttr(name, value, false)

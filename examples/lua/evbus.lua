@@ -54,6 +54,7 @@ const char *evbus_event_version(const evbus_event *event);
 const char *evbus_event_source(const evbus_event *event);
 const char *evbus_event_node(const evbus_event *event);
 const char *evbus_event_correlation(const evbus_event *event);
+const char *evbus_event_cause_id(const evbus_event *event);
 const char *evbus_event_attr(const evbus_event *event, const char *name);
 int evbus_event_attr_count(const evbus_event *event);
 const char *evbus_event_attr_name(const evbus_event *event, int index);
@@ -340,7 +341,8 @@ end
 
 -- Read when they are asked for.
 local fields = {}
-for _, name in ipairs({ "type", "id", "version", "source", "node", "correlation", "timestamp", "position" }) do
+local texts = { "type", "id", "version", "source", "node", "correlation", "cause_id", "timestamp", "position" }
+for _, name in ipairs(texts) do
     local read = lib["evbus_event_" .. name]
     fields[name] = function(event)
         return string_or_nil(read(event.raw))

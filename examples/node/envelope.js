@@ -2,7 +2,7 @@
 'use strict';
 const { Event, readEvents } = require('./event.js');
 const { C, check, givenEntries, takeText } = require('./native.js');
-const { RawJson, sendEvent } = require('./outgoing.js');
+const { RawJson, RECORDED_CAUSE, sendEvent } = require('./outgoing.js');
 
 /** @typedef {import('./evbus.js').PublishOptions} Options */
 
@@ -24,10 +24,12 @@ function toParts(event, second, options = {}) {
     ]),
   );
   const fields = { id, version, source: source || undefined, correlation, time, ttl, attributes };
+  const given = Object.fromEntries(givenEntries(second));
+  const keepsCause = event.causeId && !['id', 'correlation', 'cause'].some((name) => name in given);
   return [
     type,
     bytes && isJson ? new RawJson(/** @type {Uint8Array} */ (bytes)) : bytes,
-    { ...fields, ...Object.fromEntries(givenEntries(second)) },
+    { ...fields, ...given, ...(keepsCause && { [RECORDED_CAUSE]: event.causeId }) },
   ];
 }
 

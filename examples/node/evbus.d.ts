@@ -266,6 +266,8 @@ export class Event<Data = any, Type extends string = string> {
   readonly source: string;
   readonly version: string;
   readonly correlation: string;
+  /** The id of the event that caused it, if its publisher has the setting correlation.inherit. */
+  readonly causeId: string | null;
   readonly time: Date;
   /** Values other than strings appear as their JSON text. */
   readonly attributes: Record<string, string>;

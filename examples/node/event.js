@@ -69,6 +69,8 @@ class Event {
     this.version = fields.version ?? '';
     /** @type {string} */
     this.correlation = fields.correlation ?? this.id;
+    /** @type {string | null} */
+    this.causeId = fields.cause_id ?? null;
     this.time = new Date(fields.time_us / 1000);
     /** @type {Record<string, string>} */
     this.attributes = fields.attrs ?? {};

@@ -24,7 +24,7 @@ const {
   waitFor,
 } = require('./native.js');
 const { openBus } = require('./open.js');
-const { RawJson, sendEvent } = require('./outgoing.js');
+const { causeIds, RawJson, sendEvent } = require('./outgoing.js');
 const { buses } = require('./owned.js');
 const { Waiters } = require('./room.js');
 const { realBuses } = require('./servers.js');
@@ -429,7 +429,8 @@ class Bus {
    * @param {(event: bigint) => T} send
    */
   #send(type, data, fields, send) {
-    const ids = this.#host.inherits ? currentInput()?.ids : undefined;
+    const { cause } = fields;
+    const ids = !this.#host.inherits ? undefined : cause ? causeIds(cause) : currentInput()?.ids;
     return tracePublish(this.#tracer, type, fields, (traced) => sendEvent(type, data, traced, send, ids));
   }
 

@@ -89,6 +89,7 @@ int evbus_event_set_version(evbus_event *event, const char *version);
 int evbus_event_set_source(evbus_event *event, const char *source);
 int evbus_event_set_time_us(evbus_event *event, int64_t unix_us);
 int evbus_event_set_correlation(evbus_event *event, const char *id);
+int evbus_event_set_cause_id(evbus_event *event, const char *id);
 int evbus_event_set_input(evbus_event *event, const evbus_event *input);
 int evbus_event_set_json(evbus_event *event, const char *json, size_t length);
 int evbus_event_set_bytes(evbus_event *event, const void *bytes, size_t length);

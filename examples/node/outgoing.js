@@ -3,6 +3,9 @@
 const { inspect, types } = require('node:util');
 const { C, check, givenEntries, text, toMs } = require('./native.js');
 
+/** The key, among an event's fields, of the cause's id that a received event keeps when it is published again. */
+const RECORDED_CAUSE = Symbol('recorded cause');
+
 class RawJson {
   /** @param {string | Uint8Array} json */
   constructor(json) {
@@ -61,15 +64,15 @@ function setData(event, data) {
   return C.evbus_event_set_json(event, bytes, bytes.length);
 }
 
-/** @typedef {{ correlation: string, traceparent: unknown, tracestate: unknown }} CauseIds */
+/** @typedef {{ id?: string, correlation: string, traceparent: unknown, tracestate: unknown }} CauseIds */
 
 /**
  * What a handler's event passes on with correlation.inherit. It is a copy, because an early ack() releases the event.
- * @param {import('./evbus.js').Event} event
+ * @param {{ type?: string, id?: string, correlation: string, attributes: Record<string, unknown> }} event
  * @returns {CauseIds | undefined}
  */
-function causeIds({ type, correlation, attributes: { traceparent, tracestate } }) {
-  return type.startsWith('evbus.') ? undefined : { correlation, traceparent, tracestate };
+function causeIds({ type, id, correlation, attributes: { traceparent, tracestate } }) {
+  return type?.startsWith('evbus.') ? undefined : { id, correlation, traceparent, tracestate };
 }
 
 /**
@@ -78,10 +81,13 @@ function causeIds({ type, correlation, attributes: { traceparent, tracestate } }
  * @param {import('./evbus.js').EventFields} fields
  * @param {CauseIds} ids
  */
-function inherit(event, fields, { correlation, ...trace }) {
-  if (fields.cause !== undefined || fields.correlation !== undefined) return;
-  C.evbus_event_set_correlation(event, correlation);
-  if (fields.attributes?.traceparent !== undefined) return;
+function inherit(event, fields, { id, correlation, ...trace }) {
+  const isOwn = fields.cause !== undefined || fields.correlation !== undefined;
+  const isForwarded = fields.cause === undefined && isOwn && fields.id === id;
+  if ((fields.correlation ?? correlation) !== correlation || isForwarded) return;
+  if (!isOwn) C.evbus_event_set_correlation(event, correlation);
+  if (typeof id === 'string') C.evbus_event_set_cause_id(event, id);
+  if (isOwn || fields.attributes?.traceparent !== undefined) return;
   for (const [name, value] of givenEntries(trace))
     C.evbus_event_set_attr_json(event, name, JSON.stringify(value));
 }
@@ -93,7 +99,7 @@ function inherit(event, fields, { correlation, ...trace }) {
  * @param {unknown} data
  * @param {import('./evbus.js').EventFields} fields
  * @param {(event: bigint) => T} send
- * @param {CauseIds} [ids] of the event being handled
+ * @param {CauseIds} [ids] of the option cause, or else of the event being handled
  */
 function sendEvent(type, data, fields, send, ids) {
   const event = check(C.evbus_event_new(text('the type', type)));
@@ -105,10 +111,12 @@ function sendEvent(type, data, fields, send, ids) {
       check(setters[name](event, value));
     }
     if (ids) inherit(event, fields, ids);
+    const { [RECORDED_CAUSE]: recorded } = /** @type {Record<symbol, string>} */ (fields);
+    if (recorded) check(C.evbus_event_set_cause_id(event, recorded));
     return send(event);
   } finally {
     C.evbus_event_unref(event);
   }
 }
 
-module.exports = { causeIds, RawJson, sendEvent };
+module.exports = { causeIds, RawJson, RECORDED_CAUSE, sendEvent };

@@ -48,6 +48,7 @@ function parseFields(text, start) {
     position: match[10],
     attrs: rest?.attrs,
     typed: rest?.typed,
+    cause_id: rest?.cause_id,
   };
 }
 

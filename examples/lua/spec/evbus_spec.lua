@@ -67,7 +67,9 @@ describe("a bus without Redis", function()
         end
         assert(own:publish("out", 1, { id = "after" }))
         for _, expected in ipairs({ "flow", "own", "bystander", "after" }) do
-            assert.are.equal(expected, outputs:next(0).correlation)
+            local event = outputs:next(0)
+            assert.are.equal(expected, event.correlation)
+            assert.are.equal(expected == "flow" and "flow" or nil, event.cause_id)
         end
         own:close()
     end)

@@ -2,13 +2,23 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { Bus } from '../index.js';
+import { Bus, fromEnvelope, toEnvelope } from '../index.js';
+
+const NAMED = '{"eventId":"named","type":"a","correlationId":"flow","evbuscause":"first","data":1}';
+
+test('an envelope keeps its cause unless it gets another id', () => {
+  const event = fromEnvelope(NAMED);
+  assert.equal(fromEnvelope(toEnvelope(event)).causeId, 'first');
+  assert.equal(fromEnvelope(toEnvelope(event, { id: 'new' })).causeId, null);
+});
 
 test('every call inherits unless it has its own ids', async () => {
   const bus = new Bus({ 'correlation.inherit': true });
   /** @type {string[]} */
   const seen = [];
-  bus.on('out', (event) => seen.push(`${event.correlation} ${event.attributes.traceparent ?? '-'}`));
+  bus.on('out', (event) =>
+    seen.push(`${event.correlation} ${event.causeId} ${event.attributes.traceparent ?? '-'}`),
+  );
   bus.respond('out', () => 1);
   await new Promise((resolve, reject) => {
     /** @param {import('../evbus.js').Event} event */
@@ -22,10 +32,17 @@ test('every call inherits unless it has its own ids', async () => {
       bus.publish('out', 1, { attributes: { traceparent: 'own' } });
       bus.publish('out', 1, { correlation: 'own' });
       bus.publish('out', 1, { cause: { correlation: 'other', attributes: {} } });
+      bus.publish('out', 1, { cause: fromEnvelope(NAMED) });
     };
     bus.on('in', (event) => handle(event).then(resolve, reject), { ack: 'manual' });
     bus.publish('in', 1, { id: 'flow', attributes: { traceparent: 'trace' } });
   });
   await bus.close();
-  assert.deepEqual(seen, [...Array(4).fill('flow trace'), 'flow own', 'own -', 'other -']);
+  assert.deepEqual(seen, [
+    ...Array(4).fill('flow flow trace'),
+    'flow flow own',
+    'own null -',
+    'other null -',
+    'flow named -',
+  ]);
 });

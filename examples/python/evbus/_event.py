@@ -191,6 +191,8 @@ class Event:
             time=self.time if fields["time_us"] else None,
             **{name: fields.get(name) or None for name in TEXTS},
         )
+        if self.cause_id:
+            api.evbus_event_set_cause_id(event.handle, self.cause_id)
         for name, text in self.attrs.items():
             typed = name in fields.get("typed", ())
             (lib.evbus_event_set_attr_json if typed else lib.evbus_event_set_attr)(event.handle, name, text)
@@ -268,6 +270,11 @@ class Event:
     def correlation(self) -> str:
         """What it belongs to: the same id for all events that the first one has caused."""
         return self._text("correlation")
+
+    @property
+    def cause_id(self) -> str:
+        """The id of the event that caused it, or "". The publisher records it with the setting correlation.inherit."""
+        return self._text("cause_id")
 
     @property
     def position(self) -> str:

@@ -287,6 +287,7 @@ PRIVATE_FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_event_from_json": (EventHandle, c_char_p, c_size_t),
     "evbus_event_to_json": (Text, c_void_p),
     "evbus_event_set_input": (c_int, c_void_p, c_void_p),
+    "evbus_event_set_cause_id": (c_int, c_void_p, String),
     "evbus_event_set_time_us": (c_int, c_void_p, c_int64),
     "evbus_event_set_due_us": (c_int, c_void_p, c_int64),
     "evbus_event_is_last_attempt": (c_int, c_void_p),

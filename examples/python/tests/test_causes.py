@@ -1,6 +1,7 @@
 """The setting correlation.inherit."""
 
 import asyncio
+import pickle
 import unittest
 
 import evbus
@@ -38,6 +39,13 @@ class Causes(unittest.TestCase):
             await asyncio.to_thread(self.expect, *["flow"] * 5, "own", "other")
 
         asyncio.run(main())
+
+    def test_events_record_their_cause(self) -> None:
+        self.bus.subscribe("in", lambda _: self.bus.publish("out"))
+        self.bus.publish(evbus.Event("in", id="cause", correlation="flow"))
+        event = self.outputs.get(60)
+        self.assertEqual(event.cause_id, "cause")
+        self.assertIn('"evbuscause":"cause"', pickle.loads(pickle.dumps(event)).to_json())
 
     def test_a_loop_is_the_cause_only_in_its_own_task(self) -> None:
         async def bystander() -> None:

@@ -55,6 +55,11 @@ impl Event {
         self.text(sys::evbus_event_correlation).unwrap_or_default()
     }
 
+    /// The id of the event that caused it, if its publisher has the setting `correlation.inherit`.
+    pub fn cause_id(&self) -> Option<&str> {
+        self.text(sys::evbus_event_cause_id)
+    }
+
     /// The id of the publishing bus.
     pub fn node(&self) -> Option<&str> {
         self.text(sys::evbus_event_node)
@@ -248,6 +253,11 @@ impl Draft {
 
     pub fn correlation(self, id: &str) -> Draft {
         self.set(|event| Ok(unsafe { sys::evbus_event_set_correlation(event, c(id)?.as_ptr()) }))
+    }
+
+    /// Records the id of a cause whose event the program no longer has. Set the correlation id first.
+    pub fn cause_id(self, id: &str) -> Draft {
+        self.set(|event| Ok(unsafe { sys::evbus_event_set_cause_id(event, c(id)?.as_ptr()) }))
     }
 
     /// Takes over the correlation id and trace attributes of another event, and has the effect of

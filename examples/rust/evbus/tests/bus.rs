@@ -366,7 +366,9 @@ fn interleaved_tasks_keep_their_causes() -> Result<(), Error> {
     }
     bus.send(Draft::new("out").id("outside"), 0)?;
     for id in ["a", "b", "outside"] {
-        assert_eq!(outputs.next(LONG)?.unwrap().correlation(), id);
+        let event = outputs.next(LONG)?.unwrap();
+        assert_eq!(event.correlation(), id);
+        assert_eq!(event.cause_id(), (id != "outside").then_some(id));
     }
     Ok(())
 }
