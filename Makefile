@@ -217,7 +217,7 @@ WEB_CFLAGS = $(eval WEB_CFLAGS := $(shell $(PKG_CONFIG) --cflags libwebsockets))
 WEB_LIBS = $(eval WEB_LIBS := $(shell $(PKG_CONFIG) --libs libwebsockets))$(WEB_LIBS)
 $(GATEWAY_OBJ): PROGRAM_CFLAGS += $(WEB_CFLAGS)
 
-$(B)/evbus-gateway: $(GATEWAY_OBJ) $(B)/libevbus.a
+$(B)/evbus-gateway: $(GATEWAY_OBJ) $(B)/examples/tools/evbus/flow.o $(B)/libevbus.a
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) $(WEB_LIBS) -pthread
 
 # evbus_config(5) comes from its template and the table of settings; make check compares.

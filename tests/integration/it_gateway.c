@@ -850,6 +850,43 @@ START_TEST(jobs_are_limited_to_the_types_of_the_token)
 }
 END_TEST
 
+START_TEST(trace_is_a_tree_of_the_covered_types)
+{
+    static const char *const events[][3] = {{"mail.asked", "1", NULL},
+                                            {"mail.other", "2", NULL},
+                                            {"secret.job", "3", "1"},
+                                            {"mail.later", "4", "1"}};
+    static const char path[] = "/api/events/trace?correlationId=flow";
+    start("--tokens",
+          write_tokens("mailer-123456789 admin,history mail.>\nreader-123456789 history\n"), NULL);
+    evbus *bus = server_bus(server, NULL);
+    expect_connected(bus, 30000);
+    for (int i = 0; i < 4; i++) {
+        evbus_event *event = evbus_event_new(events[i][0]);
+        evbus_event_set_id(event, events[i][1]);
+        evbus_event_set_correlation(event, "flow");
+        if (events[i][2])
+            evbus_event_set_cause_id(event, events[i][2]);
+        if (i == 3)
+            evbus_event_set_delay(event, 3600000);
+        ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(30000)), 0);
+    const char *page, *effect;
+    struct wait wait = wait_for(30000);
+    while (!(effect = strstr(page = curl(path, BEARER("mailer-123456789"), NULL),
+                             "{\"depth\":1,\"scheduled\":true")))
+        ck_assert_msg(wait_more(&wait), "%s", page);
+    ck_assert_msg(strstr(effect, "mail.other") && !strstr(page, "secret"), "%s", page);
+    answers(page = curl(path, BEARER("reader-123456789"), NULL), "200", "jobsError");
+    ck_assert_msg(strstr(page, "secret.job") && !strstr(page, "mail.later"), "%s", page);
+    answers(curl("/api/events/trace", BEARER("reader-123456789"), NULL), "400", "correlationId");
+    bus_end(bus);
+    ends_well();
+}
+END_TEST
+
 /* The reason for a degraded status may name any event type. */
 START_TEST(health_reason_needs_a_token_for_all_types)
 {
@@ -1286,6 +1323,7 @@ int main(int argc, char **argv)
         fleet_metrics_report_late_and_denied_sources);
     add(suite, "jobs_are_limited_to_the_types_of_the_token",
         jobs_are_limited_to_the_types_of_the_token);
+    add(suite, "trace_is_a_tree_of_the_covered_types", trace_is_a_tree_of_the_covered_types);
     add(suite, "tokens_change_while_it_runs", tokens_change_while_it_runs);
     add(suite, "token_file_is_read_like_a_settings_file", token_file_is_read_like_a_settings_file);
     add(suite, "comment_in_place_of_types_is_reported", comment_in_place_of_types_is_reported);

@@ -76,16 +76,20 @@ static void contains(const char *text, const char *part)
     "{\"eventId\":\"" id "\",\"type\":\"" type "\",\"version\":\"1.0\",\"timestamp\":\"" at        \
     "\",\"source\":\"" source "\",\"correlationId\":\"" correlation "\",\"data\":" data "}\n"
 
+#define CAUSE(id) ",\"evbuscause\":\"" id "\"" /* follows the data of a LINE */
+
 static const char log_text[] =
     LINE("1", "order.new", "2026-01-02T03:04:05.000Z", "shop", "c-1",
          "{\"items\":[\"a long list of things\",\"that does not fit\",\"into eighty columns\"]}")
-        LINE("2", "order.charged", "2026-01-02T03:04:05.012Z", "billing-service-eu", "c-1", "7")
+        LINE("2", "order.charged", "2026-01-02T03:04:05.012Z", "billing-service-eu", "c-1",
+             "7" CAUSE("1"))
     /* another one, then one that was written down too late, then two of one time */
     LINE("9", "order.new", "2026-01-02T03:04:05.013Z", "shop", "c-2", "8")
-        LINE("4", "order.shipped", "2026-01-02T04:06:05.512Z", "shop", "c-1", "\"\\u00fc\"")
-            LINE("3", "order.packed", "2026-01-02T03:04:06.512Z", "st\u00f6re", "c-1", "\"\"")
-                LINE("5", "b", "2026-01-02T04:06:06.000Z", "shop", "c-1", "null")
-                    LINE("6", "a", "2026-01-02T04:06:06.000Z", "shop", "c-1", "1");
+        LINE("4", "order.shipped", "2026-01-02T04:06:05.512Z", "shop", "c-1",
+             "\"\\u00fc\"" CAUSE("3")) LINE("3", "order.packed", "2026-01-02T03:04:06.512Z",
+                                            "st\u00f6re", "c-1", "\"\"" CAUSE("2"))
+            LINE("5", "b", "2026-01-02T04:06:06.000Z", "shop", "c-1", "null" CAUSE("3"))
+                LINE("6", "a", "2026-01-02T04:06:06.000Z", "shop", "c-1", "1");
 
 START_TEST(trace)
 {
@@ -98,7 +102,7 @@ START_TEST(trace)
         "   1.512 s    +1.500 s  störe          \\ order.packed \"\"\n"
         "     1h02m      +1h01m  shop             \\ order.shipped \"\\u00fc\"\n"
         "     1h02m      +1h01m  shop             \\ b null\n"
-        "     1h02m      +1h01m  shop             \\ a 1\n");
+        "     1h02m              shop         a 1\n");
     ck_assert_str_eq(program->err, "");
     for (char *p = program->out, *end; *p; p = end + 1) {
         end = strchr(p, '\n');
@@ -113,10 +117,48 @@ START_TEST(trace_follows_positions)
 {
     struct program *program =
         run(0,
-            LINE("2", "b", "2026-01-02T03:04:00.000Z", "late", "c", "2,\"position\":\"5-10\"")
+            LINE("2", "b", "2026-01-02T03:04:00.000Z", "late", "c",
+                 "2" CAUSE("1") ",\"position\":\"5-10\"")
                 LINE("1", "a", "2026-01-02T03:04:05.000Z", "shop", "c", "1,\"position\":\"5-9\""),
             "history", "--trace", "c", "--file", "-", NULL);
     contains(program->out, "a 1\n  -5.000 s    -5.000 s  late         \\ b 2\n");
+    program_free(program);
+}
+END_TEST
+
+#define STEP(id, type, more) LINE(id, type, "2026-01-02T03:04:05.000Z", "s", "c", "0" more)
+
+static const struct {
+    const char *log, *tree;
+} shapes[] = {
+    /* a fan-out */
+    {STEP("1", "a", "") STEP("2", "b", CAUSE("1")) STEP("3", "c", CAUSE("1"))
+         STEP("4", "d", CAUSE("2")) STEP("5", "e", CAUSE("3")),
+     "a|\\ b|  \\ d|\\ c|  \\ e|"},
+    /* a missing cause, and a copy that an older bus has forwarded */
+    {STEP("1", "a", CAUSE("0")) STEP("2", "b", ",\"attrs\":{\"evbuscause\":\"1\"}"), "a|b|"},
+    /* an effect before its cause */
+    {STEP("2", "b", CAUSE("1")) STEP("1", "a", ""), "a|\\ b|"},
+    /* cycles */
+    {STEP("1", "a", CAUSE("2")) STEP("2", "b", CAUSE("1")) STEP("3", "c", CAUSE("3")), "a|\\ b|c|"},
+    /* types that share an id */
+    {STEP("1", "a", "") STEP("1", "b", CAUSE("1")) STEP("2", "c", CAUSE("1")), "a|\\ b|c|"},
+    /* a dead letter */
+    {STEP("1", "a", "") STEP("2", "b", CAUSE("1"))
+         STEP("3", "b.dead", CAUSE("1") ",\"attrs\":{\"dead.id\":\"2\"}"),
+     "a|\\ b|  \\ b.dead|"},
+};
+
+START_TEST(trace_guesses_no_cause)
+{
+    enum { TYPE_COLUMN = 37 };
+    char tree[200] = "";
+    struct program *program =
+        run(0, shapes[_i].log, "history", "--trace", "c", "--file", "-", NULL);
+    for (const char *line = program->out; (line = strchr(line, '\n') + 1)[0];)
+        snprintf(tree + strlen(tree), sizeof tree - strlen(tree), "%.*s|",
+                 (int)(strcspn(line, "\n") - TYPE_COLUMN - strlen(" 0")), line + TYPE_COLUMN);
+    ck_assert_str_eq(tree, shapes[_i].tree);
     program_free(program);
 }
 END_TEST
@@ -157,8 +199,9 @@ START_TEST(trace_of_much)
 {
     char input[4096] = "nonsense\n\n{\"data\":1}\n", line[256];
     for (int i = 0; i < 12; i++) {
-        snprintf(line, sizeof line, LINE("%d", "t", "2026-01-02T03:04:%02d.000Z", "s%d", "c", "1"),
-                 i, i, i);
+        snprintf(line, sizeof line,
+                 LINE("%d", "t", "2026-01-02T03:04:%02d.000Z", "s%d", "c", "1" CAUSE("%d")), i, i,
+                 i, i - 1);
         strcat(input, line);
     }
     struct program *program = run(1, input, "history", "--trace", "c", "--file", "-", NULL);
@@ -306,8 +349,9 @@ START_TEST(stored)
     }
     struct program *program = run(0, NULL, "history", "--trace", "c-7", NULL);
     ck_assert_str_eq(told(program->out, "  s"),
-                     "  shop         order.new 1|  store          \\ order.packed 4|");
-    contains(program->out, "  billing      \\ order.charged 2\n");
+                     "  shop         order.new 1|  store        order.packed 4|");
+    contains(program->out, "  billing      order.charged 2\n");
+    contains(program->err, "no event records its cause: set correlation.inherit=yes");
     program_free(program);
     program = run(0, NULL, "history", "--json", "--type", "*.packed", NULL);
     contains(program->out, "\"source\":\"store\"");
@@ -373,8 +417,8 @@ START_TEST(trace_shows_branches_and_jobs)
              LONG_NUMBER "\n                        => retrying in group stock, 1 attempt,");
     contains(program->out, "=> dead in group bills");
     contains(program->out, "last failure: card declined\n");
-    contains(program->out, "billing      \\ order.unpaid 2\n");
-    contains(program->out, "store        \\ order.held 3\n");
+    contains(program->out, "billing      order.unpaid 2\n");
+    contains(program->out, "store        order.held 3\n");
     contains(program->out, "remind 4\n                        => scheduled, due in ");
     ck_assert_ptr_null(strstr(program->out, "unrelated"));
     program_free(program);
@@ -434,6 +478,7 @@ int main(int argc, char **argv)
     tcase_add_test(offline, trace_of_an_edited_log);
     tcase_add_test(offline, trace_follows_positions);
     tcase_add_test(offline, trace_as_json);
+    tcase_add_loop_test(offline, trace_guesses_no_cause, 0, sizeof shapes / sizeof shapes[0]);
     tcase_add_test(offline, trace_of_much);
     tcase_add_test(offline, wrong_command_lines);
     tcase_add_test(offline, helps);

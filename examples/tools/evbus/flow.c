@@ -1,10 +1,10 @@
-/* flow.c - orders the events of a flow, and infers their causes. */
+/* flow.c - orders the events of a flow, and links each to its recorded cause. */
 #include "flow.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { KEY_ROOM = 1024, LOOK_BACK = 1000 /* steps that are tried as a cause */ };
+enum { KEY_ROOM = 1024 };
 
 static const char *text_of(const json_t *object, const char *key)
 {
@@ -76,53 +76,56 @@ static int by_position(const void *left, const void *right)
     return (a->index > b->index) - (a->index < b->index);
 }
 
-/* An object from each service's name to an object whose keys are its patterns. */
-static json_t *patterns_by_name(const json_t *services)
+static struct flow_step *first_with_id(const struct flow *flow, const json_t *firsts,
+                                       const char *id)
 {
-    json_t *all = json_object();
-    for (size_t i = 0; i < json_array_size(services); i++) {
-        const json_t *service = json_array_get(services, i);
-        const json_t *subscriptions = json_object_get(service, "subscriptions");
-        const char *name = text_of(service, "name");
-        if (!subscriptions || json_integer_value(json_object_get(service, "subscriptions_omitted")))
-            continue;
-        if (!json_object_get(all, name))
-            json_object_set_new(all, name, json_object());
-        for (size_t k = 0; k < json_array_size(subscriptions); k++)
-            json_object_set_new(json_object_get(all, name),
-                                text_of(json_array_get(subscriptions, k), "pattern"), json_true());
-    }
-    return all;
+    const json_t *index = id ? json_object_get(firsts, id) : NULL;
+    return index ? &flow->steps[json_integer_value(index)] : NULL;
 }
 
-static bool matches_any(json_t *patterns, const evbus_event *event)
+/* An object from each id to the index of its first step. */
+static json_t *index_ids(struct flow *flow)
 {
-    for (void *at = json_object_iter(patterns); at; at = json_object_iter_next(patterns, at))
-        if (evbus_pattern_matches(json_object_iter_key(at), evbus_event_type(event)) == 1)
-            return true;
-    return false;
+    json_t *firsts = json_object();
+    for (size_t i = 0; i < flow->count; i++) {
+        const evbus_event *event = flow->steps[i].event;
+        struct flow_step *first = first_with_id(flow, firsts, evbus_event_id(event));
+        if (!first)
+            flow->failed |= json_object_set_new_nocheck(firsts, evbus_event_id(event),
+                                                        json_integer((json_int_t)i)) != 0;
+        else if (!first->namesake &&
+                 strcmp(evbus_event_type(first->event), evbus_event_type(event)))
+            first->namesake = &flow->steps[i];
+    }
+    return firsts;
 }
 
-static struct flow_step *cause_of(struct flow_step *steps, size_t index, const json_t *by_name)
+/* The attributes of a dead letter also reach the copies that a program publishes again. */
+static const char *cause_id_of(const evbus_event *event)
 {
-    const char *source = evbus_event_source(steps[index].event);
-    const char *failed_id = evbus_event_attr(steps[index].event, "dead.id");
-    json_t *patterns = json_object_get(by_name, source);
-    for (size_t back = 1; back <= index && back <= LOOK_BACK; back++) {
-        struct flow_step *other = &steps[index - back];
-        if (failed_id && strcmp(failed_id, evbus_event_id(other->event)) == 0)
-            return other;
-        if (failed_id)
-            continue;
-        bool is_letter = evbus_event_attr(other->event, "dead.id");
-        bool is_own = strcmp(source, evbus_event_source(other->event)) == 0;
-        if (!other->is_scheduled &&
-            (patterns ? matches_any(patterns, other->event) : !is_own && !is_letter))
-            return other;
-        if (is_own && !is_letter)
-            return other->cause;
+    const char *suffix = strrchr(evbus_event_type(event), '.');
+    const char *failed_id = evbus_event_attr(event, "dead.id");
+    return failed_id && suffix && !strcmp(suffix, ".dead") ? failed_id
+                                                           : evbus_event_cause_id(event);
+}
+
+/* A cause usually comes before its effect, but not if the publishers' clocks decide the order. */
+static struct flow_step *cause_of(const struct flow *flow, const json_t *firsts,
+                                  const struct flow_step *step)
+{
+    struct flow_step *first = first_with_id(flow, firsts, cause_id_of(step->event));
+    bool is_ambiguous = first && first->namesake && (first->namesake < step || first > step);
+    return is_ambiguous ? NULL : first;
+}
+
+/* Programs can set any ids, so causes can form cycles. */
+static void break_cycle(struct flow_step *start)
+{
+    for (struct flow_step *step = start; step && !step->reached_from; step = step->cause) {
+        step->reached_from = start;
+        if (step->cause && step->cause->reached_from == start)
+            step->cause = NULL;
     }
-    return NULL;
 }
 
 /* ---- the flow ---- */
@@ -162,21 +165,36 @@ void flow_add_job(struct flow *flow, json_t *job, bool may_add)
     flow->failed |= json_array_append(step->jobs, job) != 0;
 }
 
-void flow_arrange(struct flow *flow, const json_t *services)
+const struct flow_step *flow_arrange(struct flow *flow)
 {
-    json_t *by_name = patterns_by_name(services);
     struct flow_step *first_root = NULL;
     if (flow->count)
         qsort(flow->steps, flow->count, sizeof *flow->steps, by_position);
+    json_t *firsts = index_ids(flow);
     for (size_t i = 0; i < flow->count; i++)
-        flow->steps[i].cause = cause_of(flow->steps, i, by_name);
+        flow->steps[i].cause = cause_of(flow, firsts, &flow->steps[i]);
+    json_decref(firsts);
+    for (size_t i = flow->count; i-- > 0;)
+        break_cycle(&flow->steps[i]);
     for (size_t i = flow->count; i-- > 0;) {
         struct flow_step *step = &flow->steps[i];
         struct flow_step **first = step->cause ? &step->cause->first_effect : &first_root;
         step->sibling = *first;
         *first = step;
     }
-    json_decref(by_name);
+    return first_root;
+}
+
+/* Without recursion, because a chain can have any length. */
+const struct flow_step *flow_next(const struct flow_step *step, int *depth)
+{
+    if (step->first_effect) {
+        ++*depth;
+        return step->first_effect;
+    }
+    for (; step->cause && !step->sibling; step = step->cause)
+        --*depth;
+    return step->sibling;
 }
 
 void flow_fini(struct flow *flow)

@@ -1,9 +1,9 @@
 /*
- * flow.h - the events and jobs of one correlation id, as a tree. Main thread.
+ * flow.h - the events and jobs of one correlation id, as a tree. For `evbus history --trace` and
+ * the gateway's dashboard. Main thread.
  *
- * Redis stores an event before its effects, so positions give the causal order. No event names its
- * cause: that is taken to be the latest earlier event to which its publisher subscribes or, if the
- * subscriptions are unknown, the latest from another publisher. The dashboard's flow.js does the same.
+ * An event's parent is the cause that it records, and a dead letter's is the event that failed. All
+ * other events are roots, as are those whose cause is missing or shares its id with another type.
  */
 #ifndef FLOW_H
 #define FLOW_H
@@ -17,7 +17,11 @@ struct flow_step {
     int64_t ms, number; /* its position; without one, its timestamp and 0 */
     size_t index;       /* in the order of addition */
     bool is_scheduled;
-    struct flow_step *cause, *first_effect, *sibling; /* set by flow_arrange() */
+
+    /* set by flow_arrange() */
+    struct flow_step *cause, *first_effect, *sibling;
+    const struct flow_step *namesake;     /* the first later step with this id and another type */
+    const struct flow_step *reached_from; /* in the search for cycles */
 };
 
 struct flow { /* zeroed: empty */
@@ -32,9 +36,10 @@ void flow_add_event(struct flow *flow, evbus_event *event, const char *envelope)
 /* Attaches a job of evbus_jobs_json() to its event. If `may_add`, a missing event is taken from the
  * job's envelope. */
 void flow_add_job(struct flow *flow, json_t *job, bool may_add);
-/* Sorts and links the steps; nothing may be added afterwards. `services` is that array of
- * evbus_services_json(), or NULL. */
-void flow_arrange(struct flow *flow, const json_t *services);
+/* Sorts and links the steps; nothing may be added afterwards. Returns the first root, or NULL. */
+const struct flow_step *flow_arrange(struct flow *flow);
+/* The next step, depth first, or NULL. Updates `*depth`, which is 0 for a root. */
+const struct flow_step *flow_next(const struct flow_step *step, int *depth);
 void flow_fini(struct flow *flow);
 
 #endif

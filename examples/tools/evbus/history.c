@@ -20,7 +20,7 @@ enum {
     FLAG_WAITING
 };
 enum { LIMIT = 50 /* where none is given */ };
-enum { TRACE_JOBS = 100000, SERVICES_SHARE = 5 /* silent services cost this fraction of -W */ };
+enum { TRACE_JOBS = 100000 };
 
 struct history {
     const char *type, *limit, *since, *until, *correlation, *trace, *file, *id, *order;
@@ -101,20 +101,29 @@ static int print_list(const struct cli *cli, const struct history *history, cons
     return count ? CLI_OK : nothing(cli, history);
 }
 
-static int print_flow(const struct cli *cli, const struct history *history, struct flow *flow,
-                      const json_t *services)
+static bool records_causes(const struct flow *flow)
 {
+    for (size_t i = 0; i < flow->count; i++)
+        if (flow->steps[i].cause || evbus_event_cause_id(flow->steps[i].event))
+            return true;
+    return false;
+}
+
+static int print_flow(const struct cli *cli, const struct history *history, struct flow *flow)
+{
+    const struct flow_step *first = flow_arrange(flow);
     if (flow->failed) {
         cli_error("out of memory");
         return CLI_ERROR;
     }
-    if (flow->count == 0)
+    if (!first)
         return nothing(cli, history);
-    flow_arrange(flow, services);
     if (!cli->json)
-        trace_print(stdout, flow, print_width());
+        trace_print(stdout, first, print_width());
     for (size_t i = 0; cli->json && i < flow->count; i++)
         print_json(stdout, flow->steps[i].event);
+    if (!cli->json && flow->count > 1 && !records_causes(flow))
+        cli_note(cli, "no event records its cause: set correlation.inherit=yes in the publishers");
     return CLI_OK;
 }
 
@@ -153,14 +162,7 @@ static int trace_list(const struct search *search, const struct history *history
         flow_add_event(&tracing.flow, evbus_list_at(list, i), NULL);
     if (!search->cli->json)
         add_jobs(search, history, &tracing);
-    bool needs_causes = !search->cli->json && tracing.flow.count > 1;
-    int services_ms = search->wait_ms / SERVICES_SHARE;
-    char *text = needs_causes ? evbus_services_json(search->bus, services_ms) : NULL;
-    json_t *fleet = text ? json_loads(text, 0, NULL) : NULL;
-    int status =
-        print_flow(search->cli, history, &tracing.flow, json_object_get(fleet, "services"));
-    json_decref(fleet);
-    evbus_string_free(text);
+    int status = print_flow(search->cli, history, &tracing.flow);
     flow_fini(&tracing.flow);
     return status;
 }
@@ -188,7 +190,7 @@ static int trace_file(const struct cli *cli, const struct history *history)
 {
     struct flow flow = {0};
     int bad = trace_read(history->file, history->trace, &flow);
-    int status = bad < 0 ? CLI_ERROR : print_flow(cli, history, &flow, NULL);
+    int status = bad < 0 ? CLI_ERROR : print_flow(cli, history, &flow);
     flow_fini(&flow);
     return bad ? CLI_ERROR : status;
 }

@@ -78,24 +78,12 @@ static void print_step(FILE *out, const struct flow_step *step, int64_t first_us
         print_job(out, json_array_get(step->jobs, i));
 }
 
-/* Depth first, without recursion: a chain can have any length. */
-static const struct flow_step *step_after(const struct flow_step *step, int *depth)
+void trace_print(FILE *out, const struct flow_step *first, int width)
 {
-    if (step->first_effect) {
-        ++*depth;
-        return step->first_effect;
-    }
-    for (; step->cause && !step->sibling; step = step->cause)
-        --*depth;
-    return step->sibling;
-}
-
-void trace_print(FILE *out, const struct flow *flow, int width)
-{
-    int64_t first_us = evbus_event_time_us(flow->steps->event);
+    int64_t first_us = evbus_event_time_us(first->event);
     int depth = 0;
-    print_format(out, "%c from %T on", flow->steps->event);
-    for (const struct flow_step *step = flow->steps; step; step = step_after(step, &depth))
+    print_format(out, "%c from %T on", first->event);
+    for (const struct flow_step *step = first; step; step = flow_next(step, &depth))
         print_step(out, step, first_us, depth, width);
 }
 

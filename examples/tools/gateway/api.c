@@ -243,7 +243,8 @@ static bool read_search(struct request *request, struct search *search)
 }
 
 /* Puts data and attributes where the messages of the bus have them (wire.data, wire.attributes),
- * for readers that know these messages. An attribute whose name is taken stays in "attrs". */
+ * for readers that know these messages. An attribute whose name is taken stays in "attrs", as does
+ * the copy of a cause that an older bus has forwarded. */
 static void arrange(json_t *event, const char *data_key, bool is_beside)
 {
     json_t *data = json_object_get(event, "data");
@@ -256,7 +257,8 @@ static void arrange(json_t *event, const char *data_key, bool is_beside)
     void *next;
     json_object_foreach_safe(attrs, next, name, value)
     {
-        if (!json_object_get(event, name) && json_object_set(event, name, value) == 0)
+        if (!json_object_get(event, name) && strcmp(name, "evbuscause") != 0 &&
+            json_object_set(event, name, value) == 0)
             json_object_del(attrs, name);
     }
     if (attrs && json_object_size(attrs) == 0)
@@ -291,8 +293,7 @@ static void print_events(FILE *out, const evbus_list *list, const evbus_config *
     }
 }
 
-/* How far the events go back that this process has kept. */
-static void add_memory(json_t *metadata, evbus *bus)
+void api_add_memory(json_t *metadata, evbus *bus)
 {
     evbus_list *kept = evbus_history(bus, "source=local since=all limit=100000", 0);
     int count = kept ? evbus_list_count(kept) : 0;
@@ -322,7 +323,7 @@ static struct message *history_message(struct request *request, const struct sea
     if (search->type[0])
         json_object_set_new(metadata, "eventType", json_string(search->type));
     if (!is_connected(request->gateway->bus))
-        add_memory(metadata, request->gateway->bus);
+        api_add_memory(metadata, request->gateway->bus);
     char *end = metadata ? json_dumps(metadata, JSON_COMPACT) : NULL;
     fprintf(out, "],\"metadata\":%s}", end ? end : "null");
     free(end);

@@ -16,5 +16,7 @@ void api_groups(struct request *request);
 void api_metrics(struct request *request);
 
 void time_text(char *text, size_t room); /* now, as 2026-01-02T03:04:05.678Z */
+/* Adds "memorySince": the time of the oldest event that this process has kept, if there is one. */
+void api_add_memory(json_t *metadata, evbus *bus);
 
 #endif

@@ -38,6 +38,7 @@ struct job {
     void (*done)(struct job *job); /* on the loop; frees the job */
     evbus_list *list;              /* owned; of gateway_ask_history() */
     char *text;                    /* owned; of job_on_text() */
+    void *state;                   /* owned by `done`: what earlier queries of the request found */
     int result;                    /* of job_on_result() */
     int error;
     char reason[256];

@@ -7,6 +7,7 @@
 #include "fleet_metrics.h"
 #include "jobs.h"
 #include "sse.h"
+#include "trace.h"
 #include "websocket.h"
 #include <stdarg.h>
 #include <stdio.h>
@@ -43,7 +44,6 @@ static const struct route routes[] = {
     {"/dashboard/dead.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/jobs.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/search.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
-    {"/dashboard/flow.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/trace.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/verdict.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
     {"/dashboard/view.js", LWSHUMETH_GET, SCOPE_NONE, dashboard_file},
@@ -67,6 +67,7 @@ static const struct route routes[] = {
     {"/fleet/scheduled/cancel", LWSHUMETH_POST, SCOPE_ADMIN, action_cancel},
     {"/api/events/publish", LWSHUMETH_POST, SCOPE_PUBLISH, api_publish},
     {"/api/events/history", LWSHUMETH_GET, SCOPE_HISTORY, api_history},
+    {"/api/events/trace", LWSHUMETH_GET, SCOPE_HISTORY, trace_serve},
     {"/api/events/health", LWSHUMETH_GET, SCOPE_ADMIN, api_bus_health},
     {"/events", LWSHUMETH_GET, SCOPE_READ, sse_serve},
     {"/health", LWSHUMETH_GET, SCOPE_ADMIN, api_health},

@@ -214,6 +214,20 @@ async function showsTheWay() {
     await view('events');
 }
 
+async function showsAFanOut() {
+    for (const [type, eventId, evbuscause] of [['album.added', 'a'], ['photo.added', 'p1', 'a'], ['photo.added', 'p2', 'a'],
+        ['photo.resized', 'r1', 'p1'], ['photo.resized', 'r2', 'p2'], ['album.viewed', 'v']]) {
+        const input = JSON.stringify({ type, eventId, correlationId: 'album', evbuscause, data: eventId });
+        execFileSync(built('evbus'), ['pub', '--url', redisUrl, '--envelope'], { input });
+    }
+    await page.evaluate("location.hash = '#trace?id=album'");
+    await shows('#trace-what', '6 events of ');
+    equal(await page.locator('#trace-events li').evaluateAll((rows) =>
+        rows.map((row) => `${row.ariaLevel}${row.querySelector('summary').textContent}`)),
+    ['1"a"', '2"p1"', '3"r1"', '2"p2"', '3"r2"', '1"v"']);
+    await view('events');
+}
+
 async function search(type, since) {
     await page.fill('#search [name=type]', type);
     await page.fill('#search [name=since]', since);
@@ -837,7 +851,8 @@ const redisUrl = `redis://127.0.0.1:${redisPort}`;
 process.env.EVBUS_REDIS_URL = redisUrl;
 const steps = [eventSourceResumes,
     isHealthy, publishesByKeyboard, showsMarkupAsText, showsNoData, filters, pauses, showsTheWay, searchesFurther,
-    staysAtTheSearch, leavesTheWheelToThePage, answersTheOperatorsQuestions, sortsAndFollowsFindings, keepsFocusAndDetails,
+    staysAtTheSearch, showsAFanOut,
+    leavesTheWheelToThePage, answersTheOperatorsQuestions, sortsAndFollowsFindings, keepsFocusAndDetails,
     settlesDeadLetters, controlsGroups, cancelsAndRemoves, followsAJobById, separatesLettersWithOneId,
     listsJobsOfAGroup, searchesBeyondTheList,
     limitsTokens, flagsAFailingGroup, answersBeforeItStops, sharesQueries, tellsOfAnOutage, isQuiet, comesBackByItself,

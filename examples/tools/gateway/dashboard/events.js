@@ -1,10 +1,10 @@
 // events.js - live events, the history, and publishing.
 import { ask, exact, token, UNLIMITED, whyNotLive } from './gateway.js';
-import { byId, count, make, plural, readTime, say, time } from './text.js';
+import { byId, make, plural, readTime, say, time } from './text.js';
 import { link } from './view.js';
 
 const SHOWN = 100;
-const KEPT = 1000; // for the filter by text, and for traces while Redis is away
+const KEPT = 1000; // for the filter by text
 const KEPT_LENGTH = 16 * 1024 * 1024; // characters
 const SHOW_EVERY_MS = 250;
 const AGAIN_MS = 2000;
@@ -150,7 +150,7 @@ let past = null; // what was searched last, and found
 const idOf = (event) => `${event.eventId} ${event.position}`; // an id can be published again
 const momentOf = (event) => event.position ?? event.timestamp;
 
-function reachText({ redisAvailable, memorySince }) {
+export function reachText({ redisAvailable, memorySince }) {
     if (redisAvailable)
         return '';
     const reach = memorySince ? `, back to ${time(memorySince)}` : '; it has none';
@@ -208,20 +208,6 @@ async function showOlder() {
     byId('history-events').append(...rows);
     showPast(mine);
     rows[0]?.querySelector('summary').focus();
-}
-
-// ---- for traces ----
-
-/** @type {(id: string) => any[]} */
-export const seenWith = (id) => live.seen.filter((event) => correlationOf(event) === id);
-
-// A token that does not cover all types covers those that are followed.
-/** @type {(correlationId: string, limit: number) => Promise<{ events: any[], warning: string }>} */
-export async function findCorrelated(correlationId, limit) {
-    const { events, metadata } = await find({ correlationId, limit }).catch((error) =>
-        (error.status === 403 ? find({ correlationId, limit, eventType: live.type }) : Promise.reject(error)));
-    const isCut = events.length === limit || metadata.truncated;
-    return { events, warning: reachText(metadata) + (isCut ? `Only the latest ${count(events.length)} events are shown.` : '') };
 }
 
 // ---- publishing ----

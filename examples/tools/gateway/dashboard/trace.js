@@ -1,16 +1,15 @@
 // trace.js - the view of one correlation id: its events as a tree, and the state of their jobs.
-import { dataText, findCorrelated, seenWith } from './events.js';
-import { answering, isGuest, nameOf } from './fleet.js';
-import { arrange } from './flow.js';
+import { dataText, reachText } from './events.js';
+import { nameOf } from './fleet.js';
+import { ask, exact, UNLIMITED } from './gateway.js';
 import { dueInMs, stateBadge } from './jobs.js';
-import { MOST, scan } from './search.js';
-import { byId, count, duration, make, milliseconds, plural, say, time } from './text.js';
+import { byId, duration, make, milliseconds, plural, say, time } from './text.js';
 import { button, keyed, link, note, patch, render } from './view.js';
 
 /**
  * @typedef {import('./search.js').Job} Job
- * @typedef {import('./flow.js').Step} Step
- * @typedef {{ id: string, events: any[], jobs: Job[], warnings: string[], opened: Set<string>, at: number,
+ * @typedef {{ event: any, jobs: Job[], scheduled: boolean, depth: number }} Step
+ * @typedef {{ id: string, steps: Step[], warnings: string[], opened: Set<string>, at: number,
  *     isLoading: boolean, timer?: number }} Trace
  */
 
@@ -21,23 +20,25 @@ const DEPTH_MOST = 8;
 /** @type {?Trace} */
 let current = null;
 
-/** @type {(trace: Trace) => Promise<void>} Jobs are read last, because they supply events that are newer. */
+/** @type {(id: string) => Promise<{ steps: Step[], warnings: string[] }>} */
+async function find(id) {
+    const { steps, metadata } = await ask(`api/events/trace?${new URLSearchParams({ correlationId: id })}`, UNLIMITED, exact);
+    const warnings = [reachText(metadata), metadata.historyError && `The history is missing: ${metadata.historyError}.`,
+        metadata.jobsError && `Jobs are missing: ${metadata.jobsError}.`,
+        metadata.truncated && 'The trace is too large to show in full: use evbus history --trace.'];
+    steps.forEach((step) => step.jobs.forEach((job) => { job.loadedAt = Date.now(); }));
+    return { steps, warnings: warnings.filter(Boolean) };
+}
+
+/** @type {(trace: Trace) => Promise<void>} */
 async function load(trace) {
     if (trace !== current || trace.isLoading)
         return;
     const began = Date.now();
-    const warnings = [];
-    const instead = (what, fallback) => (error) => {
-        warnings.push(`${what}: ${error.message}.`);
-        return fallback;
-    };
     trace.isLoading = true;
     clearTimeout(trace.timer);
-    const { events, warning } = await findCorrelated(trace.id, MOST).catch(instead('The history is missing', { events: [] }));
-    const { jobs, more } = await scan({ correlation: trace.id, data: 'yes' }, MOST, () => trace === current)
-        .catch(instead('Jobs are missing', { jobs: [] }));
-    warnings.push(warning, more && `Only the first ${count(MOST)} jobs are shown.`);
-    Object.assign(trace, { events, jobs, warnings: warnings.filter(Boolean), at: Date.now(), isLoading: false,
+    const found = await find(trace.id).catch((error) => ({ warnings: [`The search failed: ${error.message}.`] }));
+    Object.assign(trace, found, { at: Date.now(), isLoading: false,
         timer: setTimeout(load, Math.max(REST_MS, REST_FACTOR * (Date.now() - began)), trace) });
     render();
 }
@@ -53,8 +54,8 @@ function jobOf(job) {
 }
 
 /** @type {(step: Step, begin: number) => Element} */
-function rowOf({ event, jobs, depth, isScheduled }, begin) {
-    const key = `${isScheduled} ${event.type} ${event.eventId}`;
+function rowOf({ event, jobs, depth, scheduled }, begin) {
+    const key = `${scheduled} ${event.type} ${event.eventId}`;
     const after = Date.parse(event.timestamp) - begin || 0;
     const open = current.opened.has(key);
     const onclick = (click) => {
@@ -78,7 +79,8 @@ function summaryOf(steps) {
     if (steps.length === 0)
         return 'No event or job was found with this correlation id.';
     const services = new Set(steps.map(({ event }) => event.source)).size;
-    const jobs = current.jobs.length ? `; ${plural(current.jobs.length, 'unfinished job')}` : '';
+    const unfinished = steps.flatMap((step) => step.jobs).length;
+    const jobs = unfinished ? `; ${plural(unfinished, 'unfinished job')}` : '';
     return `${plural(steps.length, 'event')} of ${plural(services, 'service')}, ` +
         `starting at ${time(steps[0].event.timestamp)}${jobs}.`;
 }
@@ -86,17 +88,16 @@ function summaryOf(steps) {
 /** @type {(parameters: Record<string, string>) => void} */
 export function showTrace({ id = '' }) {
     if (id !== current?.id) {
-        current = { id, events: [], jobs: [], warnings: [], opened: new Set(), at: 0, isLoading: false };
+        current = { id, steps: [], warnings: [], opened: new Set(), at: 0, isLoading: false };
         byId('trace-id').value = id;
         if (id)
             load(current);
     }
-    const { events, jobs, warnings, at } = current;
-    const steps = at ? arrange([...events, ...seenWith(id)], jobs, answering().filter((one) => !isGuest(one))) : [];
+    const { steps, warnings, at } = current;
     say('trace-what', at ? summaryOf(steps) : id ? 'Searching …' : 'Enter a correlation id.');
     patch('trace-events', ...steps.map((step) => rowOf(step, Date.parse(steps[0].event.timestamp))));
     patch('trace-notes', ...warnings.map((text) => note(text, 'error')), at && make('p', { className: 'remark' },
-        `Result of ${time(at)}. Causes are inferred from the order in Redis and the services' subscriptions. `,
+        `Result of ${time(at)}. An event is shown under its cause if its publisher has correlation.inherit=yes. `,
         button('Search again', null, () => load(current))));
 }
 
