@@ -231,8 +231,9 @@ static bool ends_with(const char *text, const char *end)
  * command that it runs, and users of the packages for other languages for the library's file. */
 static bool is_set_by_others(const char *name, const char *value)
 {
-    static const char *const event[] = {"TYPE", "ID",     "SOURCE",      "CORRELATION", "TIMESTAMP",
-                                        "NODE", "ORIGIN", "TRACEPARENT", "TRACESTATE",  "LIBRARY"};
+    static const char *const event[] = {"TYPE",       "ID",   "SOURCE", "CORRELATION",
+                                        "TIMESTAMP",  "NODE", "ORIGIN", "TRACEPARENT",
+                                        "TRACESTATE", "JOB",  "LIBRARY"};
     const char *port = strstr(name, "_PORT_");
 
     for (size_t i = 0; i < EVB_COUNT(event); i++)

@@ -78,6 +78,42 @@ START_TEST(command_inherits_from_its_event)
 }
 END_TEST
 
+START_TEST(command_records_its_cause)
+{
+    struct program *worker = start_listener("exec $E sub -v -C 1 -X correlation.inherit=yes "
+                                            "--exec '$PUB out; $PUB --correlation flow same' in");
+    expect("$PUB --id cause --correlation flow in", 0, "", NULL);
+    expect_end(worker, 0, "", "");
+    expect("$E history -W 60 --json --type out", 0, "\"evbuscause\":\"cause\"", "");
+    expect("$E history -W 60 --json --type same", 0, "\"evbuscause\":\"cause\"", "");
+}
+END_TEST
+
+static const struct {
+    const char *options, *command, *status;
+} limited[] = {
+    {"--group first", "$PUB --count 3 next", "<0>"},
+    {"--group first", "$PUB --wait next", "<1>"},
+    {"--group first", "$PUB -X event.max.bytes=8 next 12345678901", "<1>"},
+    {"", "$PUB next", "<1>"},
+};
+
+START_TEST(backlog_limit_exempts_the_output_of_a_job)
+{
+    char text[256];
+    struct program *member = start_listener("exec $E sub -v -C 1 --group second next");
+    expect("$PUB next", 0, "", NULL);
+    expect_end(member, 0, "", "");
+    expect("$E groups -W 60 limit next second 1 && $PUB next", 0, "", NULL);
+    expect("$PUB next", 1, "", "limit");
+    snprintf(text, sizeof text, "exec $E sub -v -C 1 %s --exec '%s; echo \"<$?>\"' in",
+             limited[_i].options, limited[_i].command);
+    struct program *worker = start_listener(text);
+    expect("$PUB in", 0, "", NULL);
+    expect_end(worker, 0, limited[_i].status, "");
+}
+END_TEST
+
 START_TEST(request_inherits_from_its_event)
 {
     struct program *last =
@@ -132,6 +168,9 @@ int main(int argc, char **argv)
     suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, command_inherits_from_its_event, 0, sizeof causes / sizeof *causes);
     tcase_add_test(tests, request_inherits_from_its_event);
+    tcase_add_test(tests, command_records_its_cause);
+    tcase_add_loop_test(tests, backlog_limit_exempts_the_output_of_a_job, 0,
+                        sizeof limited / sizeof limited[0]);
     tcase_add_test(tests, job_that_times_out_is_retried_and_dead_lettered);
     tcase_add_test(tests, reading_stops_at_the_size_limit);
     tcase_add_test(tests, ignored_input_is_reported_and_left);

@@ -20,14 +20,20 @@ bool cause_is_inherited(const struct cli *cli)
     return cli_is_on(evbus_config_get(cli->config, "correlation.inherit"));
 }
 
-void cause_apply(const struct cli *cli, evbus_event *event)
+bool cause_is_job(void)
+{
+    return strcmp(variable("EVBUS_JOB"), "yes") == 0;
+}
+
+void cause_apply(const struct cli *cli, evbus_event *event, const char *own)
 {
     const char *correlation = variable("EVBUS_CORRELATION");
-    if (!correlation[0] || !cause_is_inherited(cli) ||
+    if (!correlation[0] || !cause_is_inherited(cli) || (own && strcmp(own, correlation) != 0) ||
         strncmp(variable("EVBUS_TYPE"), "evbus.", strlen("evbus.")) == 0)
         return;
     evbus_event_set_correlation(event, correlation);
-    if (evbus_event_attr(event, "traceparent"))
+    evbus_event_set_cause_id(event, variable("EVBUS_ID"));
+    if (own || evbus_event_attr(event, "traceparent"))
         return;
     set_attr(event, "traceparent", variable("EVBUS_TRACEPARENT"));
     set_attr(event, "tracestate", variable("EVBUS_TRACESTATE"));

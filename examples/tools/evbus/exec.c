@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { BASIC_FIELDS = 7, FIELDS = 10 };
+enum { BASIC_FIELDS = 8, FIELDS = 11 };
 enum { FIELD_MAX = 32 << 10 }; /* the kernel limits one variable to 128 KiB */
 enum { SH_NOT_EXECUTABLE = 126, SH_NOT_FOUND = 127 };
 enum { GROUP_POLL_MS = 20 };
@@ -100,7 +100,8 @@ static char **environment(char *const *fields)
 }
 
 /* Fills fields[] with owned texts and a NULL behind; a value that is too long is on stdin only. */
-static void fields_of(evbus_event *event, bool inherits, char *fields[FIELDS + 1])
+static void fields_of(const struct exec_command *command, evbus_event *event,
+                      char *fields[FIELDS + 1])
 {
     const struct {
         const char *name, *value;
@@ -112,12 +113,13 @@ static void fields_of(evbus_event *event, bool inherits, char *fields[FIELDS + 1
         {"EVBUS_TIMESTAMP", evbus_event_timestamp(event)},
         {"EVBUS_NODE", evbus_event_node(event)},
         {"EVBUS_ORIGIN", print_origin(event)},
+        {"EVBUS_JOB", command->is_job ? "yes" : ""},
         {"EVBUS_CORRELATION_INHERIT", "yes"},
         {"EVBUS_TRACEPARENT", evbus_event_attr(event, "traceparent")},
         {"EVBUS_TRACESTATE", evbus_event_attr(event, "tracestate")},
     };
     size_t at = 0;
-    for (size_t i = 0; i < (inherits ? FIELDS : BASIC_FIELDS); i++) {
+    for (size_t i = 0; i < (command->inherits ? FIELDS : BASIC_FIELDS); i++) {
         const char *value = all[i].value ? all[i].value : "";
         if (strlen(value) > FIELD_MAX)
             value = "";
@@ -217,7 +219,7 @@ static int run(const struct exec_command *command, evbus_event *event, const int
     char *fields[FIELDS + 1];
     pid_t pid = -1;
     output_flush();
-    fields_of(event, command->inherits, fields);
+    fields_of(command, event, fields);
     char **env = environment(fields);
     int rc = fds[0] < 0 || !env ? ENOMEM : start(command->text, fds, env, &pid);
     if (fds[0] >= 0)

@@ -152,6 +152,12 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
     pthread_mutex_unlock(&pub->lock);
 }
 
+/* On the loop. It takes the place of a follow-up's report. */
+static void on_flushed(int result, void *user)
+{
+    on_report(NULL, result == 0 ? EVBUS_ACKED : EVBUS_FAILED, result, -1, user);
+}
+
 /* Redis has not acknowledged them for wait_ms. */
 static int give_up(struct pub *pub, int64_t waiting)
 {
@@ -248,8 +254,8 @@ static evbus_event *build(struct pub *pub, const char *data, size_t length)
         rc = evbus_event_set_delay(event, pub->delay_ms);
     if (rc == 0)
         rc = attrs_set(&pub->attrs, event);
-    if (rc == 0 && !pub->correlation && !pub->envelope)
-        cause_apply(pub->cli, event);
+    if (rc == 0 && !pub->envelope)
+        cause_apply(pub->cli, event, pub->correlation);
     if (rc == 0)
         return event;
     evbus_event_unref(event);
@@ -305,6 +311,15 @@ static int wait_for_room(struct pub *pub, int64_t limit)
     return wait_below(pub, limit);
 }
 
+/* Backlog limits apply to all events with a report, so a flush confirms a follow-up instead. */
+static int submit(struct pub *pub, evbus_event *event)
+{
+    if (!(pub->publish_flags & EVBUS_FOLLOW_UP))
+        return evbus_publish_report(pub->bus, event, pub->publish_flags, on_report, pub);
+    int rc = evbus_publish_event(pub->bus, event, pub->publish_flags);
+    return rc < 0 ? rc : evbus_flush_async(pub->bus, on_flushed, pub);
+}
+
 /* Waits for room while events of this program take it: the outbox may be full by their bytes. 0,
  * EVBUS_E* if the event was refused, or an exit code. */
 static int publish_event(struct pub *pub, evbus_event *event)
@@ -313,7 +328,7 @@ static int publish_event(struct pub *pub, evbus_event *event)
         pthread_mutex_lock(&pub->lock);
         int64_t before = pub->in_flight++; /* before the report can come */
         pthread_mutex_unlock(&pub->lock);
-        int rc = evbus_publish_report(pub->bus, event, pub->publish_flags, on_report, pub);
+        int rc = submit(pub, event);
         if (rc >= 0)
             return 0;
         pthread_mutex_lock(&pub->lock);
@@ -447,11 +462,29 @@ static int publish_input(struct pub *pub, const char *data)
     return rc;
 }
 
+/* A flush reports several lost events at once, and leaves out some causes. */
+static void count_lost_follow_ups(struct pub *pub)
+{
+    static const char *const names[] = {"evicted", "expired", "dropped_away", "failed_redis",
+                                        "unknown"};
+    int64_t lost = 0;
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
+        lost += evbus_stat(pub->bus, names[i]);
+    if (lost > 0 && pub->lost == 0) {
+        pub->lost_outcome = EVBUS_UNKNOWN;
+        snprintf(pub->lost_message, sizeof pub->lost_message, "%s",
+                 "the connection was lost, or the time to live ended");
+    }
+    pub->lost = lost > pub->lost ? lost : pub->lost;
+}
+
 static int finish(struct pub *pub, int status)
 {
     if (status == CLI_OK)
         status = wait_for_room(pub, 1);
     progress_end();
+    if (status == CLI_OK && pub->publish_flags & EVBUS_FOLLOW_UP)
+        count_lost_follow_ups(pub);
     evbus_close(pub->bus, 0);
     evbus_free(pub->bus); /* after it no report runs */
     if (status != CLI_OK)
@@ -502,6 +535,8 @@ static int run(struct cli *cli, int argc, char **argv)
     int status = check_words(&pub);
     if (status != CLI_OK)
         return status;
+    if (cause_is_job() && !pub.wait && !(pub.publish_flags & EVBUS_BATCH))
+        pub.publish_flags |= EVBUS_FOLLOW_UP;
     cli_default(cli, "outbox.full", "reject"); /* what is refused can wait for room */
     pub.bus = cli_open(cli);
     if (!pub.bus)

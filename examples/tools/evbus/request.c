@@ -113,8 +113,7 @@ static int run(struct cli *cli, int argc, char **argv)
     evbus_event *event = build(&request, cli->words[0], data);
     if (!event)
         return cli_usage("request", "%s", evbus_last_error());
-    if (!request.correlation)
-        cause_apply(cli, event);
+    cause_apply(cli, event, request.correlation);
     evbus *bus = cli_open(cli);
     int status = bus ? ask(cli, &request, bus, event) : cli->status;
     evbus_event_unref(event);

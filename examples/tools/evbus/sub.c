@@ -471,6 +471,7 @@ static int follow(struct cli *cli, const struct cli_command *command, int argc, 
     if (sub.command.timeout_ms && !sub.command.text)
         return cli_usage("sub", "--job-timeout requires --exec");
     sub.command.inherits = cause_is_inherited(cli);
+    sub.command.is_job = sub.consumer.group != NULL;
     if (sub.answers && check_reply(&sub) != CLI_OK)
         return CLI_USAGE;
     if (consumer_check(&sub.consumer, cli, sub.command.text) != CLI_OK)
