@@ -28,6 +28,7 @@
     X(UNSUBSCRIBED, dropped)                                                                       \
     X(UNHANDLED, dropped)                                                                          \
     X(UNREAD, dropped)                                                                             \
+    X(FAILED_IN_QUEUE, failed)                                                                     \
     X(JOB_RETRIED, failed)                                                                         \
     X(HANDLER_FAILED, failed)
 
@@ -77,6 +78,7 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
 
     /* On the way to a handler. */
     const evbus_sub *sub;
+    const char *reason;      /* that the program gave for a failure */
     int64_t size, max_bytes; /* of the event that arrived at a backlog, and that backlog's limit */
 };
 

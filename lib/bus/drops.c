@@ -84,6 +84,7 @@ static const struct {
                             "from queues until it has"},
     [EVB_DROP_UNREAD] = {"dropped from the unfinished replay",
                          "wait for the events before closing, or use durable= to resume later"},
+    [EVB_DROP_FAILED_IN_QUEUE] = {"marked as failed by the consumer", NULL},
     [EVB_DROP_JOB_RETRIED] = {"left for a retry after a failure in the handler", NULL},
     [EVB_DROP_HANDLER_FAILED] =
         {"not handled because of a failure in the handler",
@@ -122,7 +123,8 @@ static void log_tally(struct evb_drops *drops, int cause, bool unexpected)
              remedy ? remedy : "");
     if (unexpected)
         evb_log_last_resort(&drops->bus->log, text);
-    bool is_routine = cause == EVB_DROP_OWN_TTL || cause == EVB_DROP_JOB_RETRIED;
+    bool is_routine = cause == EVB_DROP_OWN_TTL || cause == EVB_DROP_JOB_RETRIED ||
+                      cause == EVB_DROP_FAILED_IN_QUEUE;
     evb_log(&drops->bus->log, is_routine ? EVBUS_LOG_INFO : EVBUS_LOG_WARNING, "%s", text);
 }
 
@@ -215,6 +217,17 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
         describe_connection(bus, detail);
 }
 
+static void append_reason(char detail[DETAIL_TEXT], const char *reason)
+{
+    char text[EVB_REFUSAL_MAX + 2];
+    size_t length = strlen(detail);
+    if (!reason || !reason[0])
+        return;
+    snprintf(text, sizeof text, "%s", reason);
+    evb_refusal_clean(text, strlen(text));
+    snprintf(detail + length, DETAIL_TEXT - length, ", with the reason \"%s\"", text);
+}
+
 /* The detail comes first: the loop looks for it when it finds events. */
 static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected, int64_t events)
 {
@@ -226,6 +239,7 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
     if (atomic_compare_exchange_strong(&tally->detail_state, &empty, DETAIL_BUSY)) {
         atomic_store(&tally->subject, (uintptr_t)drop->sub);
         describe(bus, drop, tally->detail);
+        append_reason(tally->detail, drop->reason);
         atomic_store(&tally->detail_state, DETAIL_READY);
     } else if (empty == DETAIL_READY && atomic_load(&tally->subject) != (uintptr_t)drop->sub) {
         atomic_store(&tally->others, true);

@@ -76,13 +76,15 @@ static void release(evbus_sub *sub, struct evb_lane_item *item, bool again)
 /* ---- completing ---- */
 
 /* A group has counted its job already. */
-static void report_outcome(const struct flight *flight)
+static void report_outcome(const struct flight *flight, const char *reason)
 {
     enum evb_answer outcome = flight->call.outcome;
     evbus_sub *sub = flight->call.sub;
     struct evb_metrics *metrics = sub->metrics;
     bool failed = outcome == EVB_ANSWER_FAILED, called = outcome != EVB_ANSWER_NOT_CALLED;
-    if (sub->source != EVB_SOURCE_GROUP && (failed || !flight->call.is_poll))
+    if (sub->source != EVB_SOURCE_GROUP && failed)
+        evb_sub_count_failure(sub, reason, false);
+    else if (sub->source != EVB_SOURCE_GROUP && !flight->call.is_poll)
         evb_sub_count_outcome(sub, outcome, false);
     if (flight->tracer)
         flight->tracer->fn(EVBUS_TRACE_HANDLED, flight->call.event, called ? -failed : EVBUS_ENOENT,
@@ -102,7 +104,7 @@ static int land(struct flight *flight, const struct evb_result *result)
     if (returned && atomic_load(&explicit_of(call->sub)->flights->closing))
         evb_sub_end(call->sub);
     evb_call_end(call, result);
-    report_outcome(flight);
+    report_outcome(flight, result->reason);
     release(call->sub, flight->item, returned && !call->redelivered);
     atomic_fetch_sub(count, 1);
     return call->error;

@@ -227,15 +227,23 @@ void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread)
         atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
 }
 
+void evb_sub_count_failure(evbus_sub *sub, const char *reason, bool is_routine)
+{
+    enum evb_drop_cause cause = sub->queue   ? EVB_DROP_FAILED_IN_QUEUE
+                                : is_routine ? EVB_DROP_JOB_RETRIED
+                                             : EVB_DROP_HANDLER_FAILED;
+    atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
+    if (sub->queue && !(reason && reason[0])) /* a line would tell the program nothing new */
+        evb_count(sub->metrics, EVB_COUNT_failed, 1);
+    else
+        evb_drop(sub->metrics,
+                 &(struct evb_drop){.cause = cause, .events = 1, .sub = sub, .reason = reason});
+}
+
 void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome, bool is_routine)
 {
     if (outcome == EVB_ANSWER_FAILED) {
-        atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
-        if (sub->queue) /* the program has declared the failure, and so knows of it */
-            evb_count(sub->metrics, EVB_COUNT_failed, 1);
-        else
-            evb_drop_local(sub->metrics,
-                           is_routine ? EVB_DROP_JOB_RETRIED : EVB_DROP_HANDLER_FAILED, sub, 1);
+        evb_sub_count_failure(sub, NULL, is_routine);
     } else if (outcome == EVB_ANSWER_HANDLED) {
         if (sub->source == EVB_SOURCE_GROUP)
             atomic_fetch_add_explicit(&sub->extra->acked, 1, memory_order_relaxed);

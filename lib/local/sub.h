@@ -250,6 +250,8 @@ void evb_time_delivery(struct evb_metrics *metrics, const evbus_event *event);
 /* Counts how a delivery ended. Every ending comes here once, except that the return value 0 outside
  * a group takes the shortcut below. `is_routine`: a failure needs no warning. Any thread. */
 void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome, bool is_routine);
+/* The same for a failure with the program's reason (NULL: none), which the log shows. */
+void evb_sub_count_failure(evbus_sub *sub, const char *reason, bool is_routine);
 /* In a group, the number of acknowledged jobs; otherwise the statistic "delivered". */
 int64_t evb_sub_handled(const evbus_sub *sub);
 /* It has deliver=workers, and evb_workers_are_hung(). Any thread. */

@@ -372,6 +372,45 @@ START_TEST(last_failure_names_the_dead_letter)
 }
 END_TEST
 
+static int fail_with_reason(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    return evbus_event_fail(event, 0, "card\ndeclined");
+}
+
+static const struct {
+    const char *options;
+    int level, logged;
+    bool is_queue;
+} reasons[] = {{"group=g retries=1", EVBUS_LOG_INFO, 1, false},
+               {"group=g retries=1", EVBUS_LOG_WARNING, 1, false},
+               {"group=g retries=1", EVBUS_LOG_INFO, 2, true},
+               {"claim=c ack=explicit", EVBUS_LOG_INFO, 2, true}};
+
+START_TEST(log_has_the_reason_of_a_failure)
+{
+    server = server_start(NULL);
+    expected_level = reasons[_i].level;
+    watch(server_bus(server, "group.retry.delay", "0", NULL), "with the reason \"card declined\"",
+          "");
+    evbus_queue *queue = reasons[_i].is_queue ? evbus_queue_open(bus, NULL) : NULL;
+    evbus_sub *sub = queue ? evbus_queue_subscribe(queue, "t", reasons[_i].options, 0)
+                           : bus_subscribe(bus, "t", reasons[_i].options, fail_with_reason, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    publish(1);
+    for (int i = 0; queue && i < 2; i++) {
+        evbus_event *event;
+        ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+        ck_assert_int_eq(fail_with_reason(sub, event, NULL), 0);
+        evbus_event_unref(event);
+    }
+    expect_stat(bus, "failed", 2, SOON);
+    evbus_queue_free(queue);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(events, reasons[_i].logged);
+}
+END_TEST
+
 static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tests = tcase_create(name);
@@ -403,6 +442,7 @@ int main(int argc, char **argv)
     ADD(suite, claim_that_cannot_be_taken, 1);
     ADD(suite, failing_handler, 3);
     ADD(suite, last_failure_names_the_dead_letter, 3);
+    ADD(suite, log_has_the_reason_of_a_failure, 4);
     ADD(suite, job_warns_when_it_keeps_failing_or_has_no_retry, 4);
     return suite_run(suite, argc, argv);
 }

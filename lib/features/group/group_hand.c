@@ -41,13 +41,18 @@ static bool moves(struct evb_hold *hold, int from, int to)
 }
 
 /* Retries are there for brief faults, so only a job that keeps failing deserves a warning. */
-static void count_end(const struct evb_hold *hold, int state, const evbus_event *event)
+static void count_end(const struct evb_hold *hold, int state, const evbus_event *event,
+                      const char *reason)
 {
     evbus_sub *sub = hold->sub;
     bool is_last =
         hold->final || state == REJECTED || atomic_load(&hold->base.last_run) == EVB_LAST_REPORTED;
-    if (outcome_of[state] != EVB_ANSWER_FAILED || !is_last || sub->queue) {
-        evb_sub_count_outcome(sub, outcome_of[state], state == FAILED && hold->base.attempt <= 2);
+    if (outcome_of[state] != EVB_ANSWER_FAILED) {
+        evb_sub_count_outcome(sub, outcome_of[state], false);
+        return;
+    }
+    if (!is_last || sub->queue) {
+        evb_sub_count_failure(sub, reason, state == FAILED && hold->base.attempt <= 2);
         return;
     }
     char job[240];
@@ -55,13 +60,17 @@ static void count_end(const struct evb_hold *hold, int state, const evbus_event 
     snprintf(job, sizeof job, "group %.64s%s%.128s", hold->group_name, id ? ", job " : "",
              id ? id : "");
     atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
-    evb_drop(sub->metrics,
-             &(struct evb_drop){
-                 .cause = EVB_DROP_HANDLER_FAILED, .events = 1, .detail = job, .sub = sub});
+    evb_drop(sub->metrics, &(struct evb_drop){.cause = EVB_DROP_HANDLER_FAILED,
+                                              .events = 1,
+                                              .detail = job,
+                                              .sub = sub,
+                                              .reason = reason});
 }
 
-/* Every delivery ends here, once. `event` may be NULL. False: it is not in the state `from`. */
-static bool end(struct evb_hold *hold, int from, int to, const evbus_event *event)
+/* Every delivery ends here, once. `event` and `reason` may be NULL. False: it is not in the
+ * state `from`. */
+static bool end(struct evb_hold *hold, int from, int to, const evbus_event *event,
+                const char *reason)
 {
     if (!moves(hold, from, to))
         return false;
@@ -77,7 +86,7 @@ static bool end(struct evb_hold *hold, int from, int to, const evbus_event *even
         if (hold->timeout_ms &&
             (to == HANDLED || to == FAILED || to == REJECTED || to == DISCARDED))
             atomic_fetch_add_explicit(&hold->sub->extra->in_time, 1, memory_order_relaxed);
-        count_end(hold, to, event);
+        count_end(hold, to, event, reason);
         evb_sub_unref(hold->sub);
         hold->sub = NULL;
     }
@@ -179,7 +188,8 @@ static int conclude(evbus_event *event, const struct evb_result *result)
                 : result->answer == EVB_ANSWER_NOT_CALLED ? RETURNED
                 : hold->is_expired                        ? DISCARDED
                                                           : HANDLED;
-    if (!end(hold, BEGUN, state, event) && !end(hold, WAITING, state, event))
+    if (!end(hold, BEGUN, state, event, result->reason) &&
+        !end(hold, WAITING, state, event, result->reason))
         return evb_fail(EVBUS_ENOENT,
                         atomic_load(&hold->state) == TAKEN_BACK
                             ? "the event was returned to its group: another member gets it"
@@ -197,9 +207,9 @@ static void gone(struct evb_delivery *delivery)
     struct evb_hold *hold = hold_of(delivery);
     if (hold->bus->generation != evb_fork_generation())
         return;
-    if (end(hold, WAITING, RETURNED, NULL))
+    if (end(hold, WAITING, RETURNED, NULL, NULL))
         post(hold, EVB_ANSWER_NOT_CALLED, 0, NULL);
-    else if (!is_overdue(hold) && end(hold, BEGUN, FAILED, NULL))
+    else if (!is_overdue(hold) && end(hold, BEGUN, FAILED, NULL, NULL))
         post(hold, EVB_ANSWER_FAILED, -1, NULL);
     evb_hold_unref(hold);
 }
@@ -253,7 +263,8 @@ void evb_hold_unref(struct evb_hold *hold)
 
 bool evb_hold_take_back(struct evb_hold *hold, bool begun)
 {
-    return end(hold, WAITING, TAKEN_BACK, NULL) || (begun && end(hold, BEGUN, TAKEN_BACK, NULL));
+    return end(hold, WAITING, TAKEN_BACK, NULL, NULL) ||
+           (begun && end(hold, BEGUN, TAKEN_BACK, NULL, NULL));
 }
 
 static bool is_taken_back(evbus_event *event, void *unused)
@@ -269,7 +280,7 @@ void evb_hold_withdraw(evbus_sub *sub)
 
 bool evb_hold_time_out(struct evb_hold *hold, const char *reason)
 {
-    if (!end(hold, BEGUN, TIMED_OUT, hold->copy))
+    if (!end(hold, BEGUN, TIMED_OUT, hold->copy, NULL))
         return false;
     set_delay(hold, -1);
     keep_reason(hold, reason);
