@@ -183,14 +183,14 @@ START_TEST(doctor_recommends_a_failover_window)
     server_command(replica, "REPLICAOF 127.0.0.1 %d", master->port);
     ck_assert(until(has_replica, master, SOON));
     run_doctor(0, NULL, NULL);
-    SAYS("Set failover.window=3s");
+    SAYS("Set failover.window=30s");
     run_doctor(0, "-X", "failover.window=3s");
     OMITS("failover.window");
     run_doctor(0, "-X", "publish.resend=no");
     OMITS("failover.window");
     server_command(master, "ACL SETUSER default -info");
     run_doctor(0, NULL, NULL);
-    SAYS("Set failover.window=3s");
+    SAYS("Set failover.window=30s");
     server_free(replica);
     server_free(master);
 }
@@ -212,6 +212,14 @@ START_TEST(doctor_tries_the_blank_lines_of_a_password_file)
             server_command(server, "ACL SETUSER app on ~* &* +@all resetpass %s", rules[i]), 0);
         run_doctor(i < 2 ? 0 : REFUSED, "--user", "app");
     }
+    SAYS(path);
+    evbus *bus =
+        bus_with("redis.url", url, "redis.username", "app", "redis.password.file", path, NULL);
+    expect_stat(bus, "connect_errors", 1, SOON);
+    char *health = evbus_health_json(bus);
+    ck_assert_msg(strstr(health, path), "%.2000s", health);
+    evbus_string_free(health);
+    bus_end(bus);
     unsetenv("EVBUS_REDIS_PASSWORD_FILE");
     server_free(server);
 }

@@ -531,6 +531,24 @@ START_TEST(odd_servers)
 }
 END_TEST
 
+/* Like a hosted server, it has CLIENT TRACKING without REDIRECT, and hides its replicas. */
+START_TEST(hosted_server_refuses_forms_and_hides_facts)
+{
+    struct rude *rude = rude_start();
+    const char *port = text_of("%d", rude_port(rude));
+    rude_answer(rude, "HELLO", "*4\r\n$2\r\nid\r\n:7\r\n$4\r\nrole\r\n$6\r\nmaster\r\n", 0);
+    rude_answer(rude, "CLIENT", "-ERR syntax error\r\n", 0);
+    rude_answer(rude, "ROLE", "-ERR not supported\r\n", 0);
+    rude_answer(rude, "XTRIM", "-ERR not supported\r\n", 0);
+    struct program *program = RUN(ANY, "-p", port);
+    expect_line(program, "tracking", "warning", "refuses CLIENT TRACKING ON REDIRECT", "Close");
+    expect_line(program, "failover", "hint", "could not be checked", "failover.window=30s");
+    expect_line(program, "commands", "hint", "xtrim could not be checked", "evbus_acl(7)");
+    program_free(program);
+    rude_free(rude);
+}
+END_TEST
+
 static const struct {
     const char *command, *bytes, *check, *state, *fault;
 } malformed[] = {
@@ -824,6 +842,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, certificate, 0, sizeof certificates / sizeof certificates[0]);
     tcase_add_test(tests, passwords);
     tcase_add_test(tests, rights_are_those_of_the_page);
+    tcase_add_test(tests, hosted_server_refuses_forms_and_hides_facts);
     tcase_add_loop_test(tests, rights_that_are_granted, 0, sizeof users / sizeof users[0]);
     tcase_add_test(tests, odd_servers);
     tcase_add_test(tests, by_a_sentinel);

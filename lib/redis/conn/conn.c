@@ -17,12 +17,15 @@ int evb_client_prepare(struct evb_client *client)
     return rc == 0 ? evb_login_ask(&client->login) : rc;
 }
 
-/* The description of EVBUS_EREMOTE is about requests, and `why` quotes the server anyway. */
+/* Two descriptions would mislead: that of EVBUS_EREMOTE is about requests, and EVBUS_ESYS also
+ * stands for a connection that the server has closed in order. `why` has the cause anyway. */
 void evb_client_report(struct evb_client *client, int level, int error, const char *why)
 {
     evb_count(client->metrics, EVB_COUNT_protocol_errors, error == EVBUS_EPARSE);
-    evb_log(client->log, level, error == EVBUS_EREMOTE ? "redis: %s" : "redis: %s (%s)", why,
-            evbus_strerror(error));
+    if (error == EVBUS_EREMOTE || error == EVBUS_ESYS)
+        evb_log(client->log, level, "redis: %s", why);
+    else
+        evb_log(client->log, level, "redis: %s (%s)", why, evbus_strerror(error));
 }
 
 void evb_client_fini(struct evb_client *client)

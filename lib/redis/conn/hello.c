@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/json.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "base/platform.h"
@@ -331,19 +332,36 @@ static const struct {
     [EVB_SAY_ROLE] = {"ROLE", "role"},       [EVB_SAY_NAME] = {"CLIENT SETNAME", "client|setname"},
     [EVB_SAY_SELECT] = {"SELECT", "select"}, [EVB_SAY_SLOTS] = {"CLUSTER SLOTS", "cluster|slots"}};
 
+enum { REMEDY_TEXT = 200, PATH_SHOWN = 100 };
+
+/* Names the source of a refused password. NULL: it is redis.password. */
+static const char *login_remedy(const struct evb_login *login, char out[REMEDY_TEXT])
+{
+    if (login->given)
+        return "check redis.username and evbus_set_password()";
+    if (login->fn)
+        return "check redis.username and the program's password function";
+    if (!uses_file(login))
+        return NULL;
+    const char *path = login->password_file;
+    size_t length = strlen(path), cut = length > PATH_SHOWN ? length - PATH_SHOWN : 0;
+    while ((path[cut] & 0xc0) == 0x80) /* inside a UTF-8 character */
+        cut++;
+    snprintf(out, REMEDY_TEXT, "check redis.username and redis.password.file, %s%s%s",
+             cut ? "..." : "", path + cut, login->stale ? ", which cannot be reread" : "");
+    evb_text_tame(out);
+    return out;
+}
+
 /* `secret` is the start of the password in the command; "": it had none. */
 static int refused(const struct evb_login *login, enum evb_hello_step step, const char *secret,
                    const struct evb_reply *reply, char *why, size_t room)
 {
     int code = evb_error_code(reply->text);
     bool hide = code != EVBUS_EAUTH && may_repeat(reply->text, secret);
-    const char *remedy =
-        code == EVBUS_EAUTH && login->given ? "check redis.username and evbus_set_password()"
-        : login->fn && code == EVBUS_EAUTH
-            ? "check redis.username and the program's password function"
-        : login->stale && code == EVBUS_EAUTH
-            ? "check redis.username and redis.password.file, which cannot be reread"
-            : EVB_REMEDY(reply->text, steps[step].right);
+    char text[REMEDY_TEXT];
+    const char *remedy = code == EVBUS_EAUTH ? login_remedy(login, text) : NULL;
+    remedy = remedy ? remedy : EVB_REMEDY(reply->text, steps[step].right);
     snprintf(why, room, "%s refused (%s): %s", steps[step].name, remedy,
              hide ? "the server's message is hidden, because it may contain the password"
                   : reply->text);

@@ -57,6 +57,7 @@ struct doctor {
     struct doctor_place place;
     const struct doctor_login *signed_by;                      /* borrowed */
     char user[128], kind[16], version[32], role[16], mode[16]; /* "": unknown */
+    long long client_id;                                       /* from HELLO; 0: unknown */
     char *info; /* owned: the answer to INFO; "": refused */
 };
 

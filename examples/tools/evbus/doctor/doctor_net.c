@@ -196,8 +196,16 @@ static void say_refusal(struct doctor *doctor, const struct doctor_login *login,
     while (strncmp(reply->str, refusals[i].prefix, strlen(refusals[i].prefix)) != 0)
         i++;
     bool sentinel = login == &doctor->sentinel_login && refusals[i].of_sentinel;
-    doctor_say(doctor, "login", refusals[i].state, "not authenticated as %s: %s\n%s", doctor->user,
-               refusals[i].fault, sentinel ? refusals[i].of_sentinel : refusals[i].remedy);
+    const char *file = doctor_text(doctor, "redis.password.file");
+    if (!sentinel && file[0] && strcmp(refusals[i].prefix, "WRONGPASS") == 0)
+        doctor_say(doctor, "login", refusals[i].state,
+                   "not authenticated as %s: %s\nCorrect redis.username, or the password in %s "
+                   "(redis.password.file); 'ACL LIST' shows an administrator all users",
+                   doctor->user, refusals[i].fault, file);
+    else
+        doctor_say(doctor, "login", refusals[i].state, "not authenticated as %s: %s\n%s",
+                   doctor->user, refusals[i].fault,
+                   sentinel ? refusals[i].of_sentinel : refusals[i].remedy);
 }
 
 /* The command is HELLO 2, HELLO 2 AUTH user password, AUTH password or AUTH user password. */
@@ -245,6 +253,8 @@ static void read_hello(struct doctor *doctor, const redisReply *reply)
             copy_field(doctor->role, sizeof doctor->role, value);
         else if (strcmp(key, "mode") == 0)
             copy_field(doctor->mode, sizeof doctor->mode, value);
+        else if (strcmp(key, "id") == 0)
+            doctor->client_id = value->integer;
     }
 }
 
@@ -308,6 +318,7 @@ static bool sign_in(struct doctor *doctor, const struct doctor_login *login)
                    "set tls.enabled=yes");
         return false;
     }
+    doctor->client_id = 0;
     redisReply *reply = say_login(doctor, login);
     bool done = reply && reply->type != REDIS_REPLY_ERROR;
     if (!reply)

@@ -128,6 +128,7 @@ struct trial {
     char unknown[ROOM];        /* commands that the server does not have, */
     char spared[ROOM];         /* and those among them that are no loss */
     char barred[ROOM];         /* commands that scripts may not call */
+    char unchecked[ROOM];      /* commands whose reply was neither a permission nor a refusal */
     int checked;
 };
 
@@ -220,6 +221,16 @@ static void take_script_reply(struct trial *trial, const struct right *right,
     bool no = reply->type == REDIS_REPLY_INTEGER && reply->integer == 0 && !trial->missing[KEYS][0];
     if (no || (reply_is_denied(reply) && strstr(trial->missing[HISTORY], "+hget")))
         add_word(trial->missing[right->part], right->rule);
+    else if (reply->type != REDIS_REPLY_INTEGER)
+        add_word(trial->unchecked, right->rule + 1);
+}
+
+/* Redis checks permissions before it reports a missing key, or an error with a code of its own.
+ * Any other error may come from a proxy or a hosted server that has not run the command. */
+static bool is_inconclusive(const redisReply *reply)
+{
+    return (reply_is_error(reply, "ERR") && !strstr(reply->str, " key")) ||
+           reply_is_error(reply, "unsupported command");
 }
 
 static void take_permission(struct trial *trial, const struct right *right)
@@ -242,6 +253,8 @@ static void take_reply(struct trial *trial, const struct right *right, const red
     else if (reply_is_denied(reply) ||
              (dry && reply->type == REDIS_REPLY_STRING && strstr(text, "no permissions")))
         take_refusal(trial, right, text);
+    else if (is_inconclusive(reply))
+        add_word(trial->unchecked, right->rule + 1);
     else
         take_permission(trial, right);
 }
@@ -410,6 +423,11 @@ static void say_unknown(struct trial *trial)
         doctor_say(trial->doctor, "commands", DOCTOR_OK,
                    "the server does not have %s, which the library does not require",
                    trial->spared);
+    if (trial->unchecked[0])
+        doctor_say(trial->doctor, "commands", DOCTOR_HINT,
+                   "%s could not be checked: the server neither ran nor denied the test\nCompare "
+                   "the user's permissions and the server's commands with evbus_acl(7)",
+                   trial->unchecked);
 }
 
 void doctor_rights(struct doctor *doctor)
@@ -434,7 +452,10 @@ void doctor_rights(struct doctor *doctor)
     }
     say_unknown(trial);
     bool whole = doctor->wire.fd >= 0;
-    if (!faults && whole)
+    if (!faults && whole && trial->unchecked[0])
+        doctor_say(doctor, "rights", DOCTOR_OK,
+                   "the user %s may run the commands that were checked", doctor->user);
+    else if (!faults && whole)
         doctor_say(doctor, "rights", DOCTOR_OK,
                    "the user %s may run all %d commands that the library needs", doctor->user,
                    trial->checked);

@@ -151,30 +151,70 @@ static void check_role(struct doctor *doctor)
         doctor_say(doctor, "role", DOCTOR_OK, "master");
 }
 
-/* Without INFO, from ROLE: {"master", offset, {replica...}}. */
-static bool has_replicas(struct doctor *doctor)
+/* ---- failovers ---- */
+
+/* Without INFO, from ROLE: {"master", offset, {replica...}}. -1: unknown. */
+static int count_replicas(struct doctor *doctor)
 {
-    char count[16];
-    if (doctor_info(doctor, "connected_slaves", count, sizeof count))
-        return atoi(count) > 0;
+    char text[16];
+    if (doctor_info(doctor, "connected_slaves", text, sizeof text))
+        return atoi(text);
     redisReply *reply = WIRE_ASK(&doctor->wire, "ROLE");
-    bool has = reply && reply->elements > 2 && reply->element[2]->elements > 0;
+    int count = reply && reply->elements > 2 ? (int)reply->element[2]->elements : -1;
     freeReplyObject(reply);
-    return has;
+    return count;
 }
 
+#define SET_WINDOW /* the value of evbus_scaling(7) */                                             \
+    "failover.window=30s in the publishers, so that they resend what the new master lacks"
+
 /* With a single address, failover.window applies only if it is set. */
+static void check_window(struct doctor *doctor)
+{
+    if (doctor->has_window || !doctor_is_on(doctor, "publish.resend"))
+        return;
+    int replicas = count_replicas(doctor);
+    if (replicas > 0)
+        doctor_say(doctor, "failover", DOCTOR_WARNING,
+                   "this master has replicas, and a failover behind its address can lose "
+                   "acknowledged events\nSet " SET_WINDOW);
+    else if (replicas < 0 && doctor->wire.fd >= 0)
+        doctor_say(doctor, "failover", DOCTOR_HINT,
+                   "could not be checked: neither INFO nor ROLE shows whether this server has "
+                   "replicas\nIf it can fail over, set " SET_WINDOW);
+}
+
+/* Some servers have CLIENT TRACKING but not its REDIRECT option, which ACL DRYRUN does not show.
+ * doctor_rights() reports a missing permission. */
+static void check_tracking(struct doctor *doctor)
+{
+    char id[24];
+    if (!doctor_is_on(doctor, "history.enabled") || strcmp(doctor->mode, "cluster") == 0 ||
+        !is_at_least(doctor->version, 6, 2))
+        return;
+    snprintf(id, sizeof id, "%lld", doctor->client_id);
+    redisReply *reply = doctor->client_id
+                            ? WIRE_ASK(&doctor->wire, "CLIENT", "TRACKING", "ON", "REDIRECT", id)
+                            : NULL;
+    if (reply && !reply_is_error(reply, ""))
+        freeReplyObject(WIRE_ASK(&doctor->wire, "CLIENT", "TRACKING", "OFF"));
+    else if (doctor->wire.fd >= 0 && !reply_is_denied(reply))
+        doctor_say(doctor, "tracking", DOCTOR_WARNING,
+                   "%s, so a bus can miss events if this master becomes a replica and keeps its "
+                   "connections\nClose the old master's connections in a failover; see "
+                   "evbus_scaling(7)",
+                   reply ? "the server refuses CLIENT TRACKING ON REDIRECT"
+                         : "CLIENT TRACKING is off without a connection id from HELLO");
+    freeReplyObject(reply);
+}
+
 static void check_failover(struct doctor *doctor)
 {
-    if (doctor->has_window || !doctor_is_on(doctor, "publish.resend") ||
-        doctor_text(doctor, "sentinel.hosts")[0] || doctor_text(doctor, "cluster.nodes")[0] ||
-        strcmp(doctor->role, "master") != 0 || !has_replicas(doctor))
+    if (doctor_text(doctor, "sentinel.hosts")[0] || doctor_text(doctor, "cluster.nodes")[0] ||
+        (doctor->role[0] && strcmp(doctor->role, "master") != 0))
         return;
-    doctor_say(doctor, "failover", DOCTOR_WARNING,
-               "this master has replicas, and a failover behind its address can lose acknowledged "
-               "events\nSet failover.window=%s in the publishers, so that they resend what the new "
-               "master lacks",
-               doctor_text(doctor, "failover.window"));
+    check_window(doctor);
+    check_tracking(doctor);
 }
 
 /* ---- a node of a Redis Cluster ---- */

@@ -214,7 +214,8 @@ START_TEST(loses)
     ck_assert_str_eq(story, "backoff ");
     ck_assert_str_eq(last_why, "it broke");
     expect_fault(error, "it broke");
-    snprintf(line, sizeof line, "redis: it broke (%s)\n", evbus_strerror(error));
+    snprintf(line, sizeof line, error == EVBUS_ESYS ? "redis: %s\n" : "redis: %s (%s)\n",
+             "it broke", evbus_strerror(error));
     ck_assert_msg(strstr(logged, line) && atoi(logged) == level, "%s", logged);
     ck_assert_int_eq(evb_metrics_read(&metrics, EVB_COUNT_disconnects), ready);
     ck_assert_int_eq(evb_metrics_read(&metrics, EVB_COUNT_connect_errors), !ready);
@@ -239,10 +240,10 @@ START_TEST(warns_of_each_reason)
         atomic_store(&redis.state, (int)(i ? EVB_REDIS_HANDSHAKE : EVB_REDIS_READY));
         lose(EVBUS_ESYS, reasons[i]);
     }
-    ck_assert_str_eq(logged, "2 test: redis: closed (system call failed)\n"
-                             "2 test: redis: refused (system call failed)\n"
-                             "2 test: redis: WRONGPASS (system call failed)\n"
-                             "2 test: redis: refused (system call failed)\n");
+    ck_assert_str_eq(logged, "2 test: redis: closed\n"
+                             "2 test: redis: refused\n"
+                             "2 test: redis: WRONGPASS\n"
+                             "2 test: redis: refused\n");
 }
 END_TEST
 
