@@ -58,6 +58,7 @@ enum evb_flush_loss {
     X(UNREAD, dropped)                                                                             \
     X(STILL_FAILING, failed)                                                                       \
     X(SKIPPED, failed)                                                                             \
+    X(FAILED_IN_QUEUE, failed)                                                                     \
     X(JOB_RETRIED, failed)                                                                         \
     X(HANDLER_FAILED, failed)                                                                      \
     X(DEAD_LETTER, failed)
@@ -117,6 +118,7 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
 
     /* On the way to a handler. */
     const evbus_sub *sub;
+    const char *reason;      /* that the program gave for a failure */
     int64_t size, max_bytes; /* of the event that arrived at a backlog, and that backlog's limit */
 };
 

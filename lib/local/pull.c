@@ -107,7 +107,7 @@ int evb_cause_apply(evbus_event *event)
 /* Without memory, the event is no cause. */
 static evbus_event *copy_ids(const evbus_event *event)
 {
-    evbus_event *ids = evb_event_is_cause(event) ? evb_event_alloc(EVB_ID_TEXT) : NULL;
+    evbus_event *ids = evb_event_is_cause(event) ? evb_event_alloc((size_t)2 * EVB_ID_TEXT) : NULL;
     if (ids && evbus_event_set_input(ids, event) == 0)
         return ids;
     evbus_event_unref(ids);
