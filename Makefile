@@ -22,7 +22,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/redis/shard/, heart.c shard_cluster.c shard_role.c shard_server.c shard.c shard_pump.c access.c) \
 	$(addprefix lib/redis/side/, blocking.c master_link.c key_router.c) \
 	$(addprefix lib/bus/, partition.c bus.c backpressure.c operation.c sub_options.c feature.c drops.c flow_control.c interest.c deliver.c publish.c receive.c recover.c rollback.c tell.c \
-		started.c watch.c watchdog.c health.c subscribe.c report.c metrics_text.c connect.c flush.c close.c \
+		started.c watch.c simulate.c watchdog.c health.c subscribe.c report.c metrics_text.c connect.c flush.c close.c \
 		restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \
 	$(addprefix lib/features/dropped/, drop_record.c drop_gap.c) \
@@ -36,7 +36,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/features/group/, group_stream.c group_batch.c group_dead_store.c \
 		group_dead_letter.c group_hand.c group_state.c \
 		group_feed.c \
-		group_retry.c group_settle.c group_timeout.c group_trial.c group_deliver.c group_reclaim.c \
+		group_retry.c group_settle.c group_timeout.c group_simulation.c group_trial.c group_deliver.c group_reclaim.c \
 		group_pending.c group_conflict.c group_announce.c group_read.c group_share.c \
 		group.c) \
 	$(addprefix lib/features/admin/, admin.c admin_control.c admin_job_row.c admin_dead.c admin_rows.c \

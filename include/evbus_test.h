@@ -46,6 +46,12 @@ int evbus_memory_lose_answers(const char *url, int count);
 int evbus_memory_advance(int64_t ms); /* all stores and all buses of the process */
 /* Frees the store, with its data, connections and faults. Its next user finds it empty. */
 int evbus_memory_reset(const char *url);
+/* The same between tests that share a bus. Its open buses discard their pending events, and are
+ * connected to the empty store on return, with their subscriptions and groups and without a gap. */
+int evbus_memory_clear(const char *url);
+/* For bindings: evbus_memory_advance() in parts, so that it can be interrupted. Returns the
+ * milliseconds that are left for the next call, or EVBUS_E*. */
+int64_t evbus_memory_step(int64_t ms);
 /* For bindings: whether evbus_memory_advance() waits until another thread has taken and completed
  * the events of this subscription, which must have ack=explicit. */
 int evbus_memory_watch(evbus_sub *sub, int on);

@@ -27,7 +27,7 @@ struct evb_turn { /* on the stack of a call that waits for the loops; under turn
 static pthread_mutex_t turn_lock = PTHREAD_MUTEX_INITIALIZER; /* taken after `lock` */
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct evb_node buses = {&buses, &buses}; /* under lock */
-static _Atomic int64_t ahead_us;
+static _Atomic int64_t ahead_us, left_ms, next_skip_ms, last_skip_ms;
 
 /* The parent's buses do not run in the child, and the thread that held the lock is not there. */
 static void forked(void)
@@ -81,9 +81,13 @@ static void follow(void *user)
 {
     struct evb_ahead *ahead = user;
     if (ahead->followed) {
+        if (ahead->end_turn)
+            ahead->end_turn(ahead);
         end(ahead);
         return;
     }
+    if (ahead->begin_turn)
+        ahead->begin_turn(ahead);
     if (atomic_exchange(&ahead->moved, false))
         evb_timer_follow(ahead->loop);
     ahead->followed = true;
@@ -115,6 +119,7 @@ void evb_ahead_leave(struct evb_ahead *ahead)
     if (ahead->timer.event && !evb_loop_is_forked(ahead->loop)) {
         pthread_mutex_lock(&lock);
         evb_list_remove(&ahead->node);
+        atomic_store(&left_ms, evb_clock_mono_ms());
         evb_timer_stop(&ahead->timer);
         if (atomic_load(&ahead->taken))
             end(ahead); /* under the lock: a call that gives up no longer finds this bus */
@@ -204,10 +209,26 @@ static int turn_loops(void)
     return late ? fail_busy() : turn.next_ms;
 }
 
-static bool await_workers(struct evb_workers *workers)
+/* The workers signal only when all are idle, so this polls while one is blocked. */
+static bool await_workers_briefly(struct evb_ahead *ahead)
+{
+    for (int64_t end_ms = evb_deadline_ms(SLICE_MS); evb_time_left_ms(end_ms) > 0;) {
+        struct evb_consumers own = {0};
+        if (ahead->inspect)
+            ahead->inspect(ahead, &own);
+        if (!own.blocked_workers)
+            return evb_workers_wait_idle(ahead->workers, SLICE_MS);
+        if (!evb_workers_are_busy(ahead->workers, own.blocked_workers))
+            return true;
+        poll(NULL, 0, 1);
+    }
+    return false;
+}
+
+static bool await_workers(struct evb_ahead *ahead)
 {
     for (int slices = 0; slices < SLICES; slices++)
-        if (evb_workers_wait_idle(workers, SLICE_MS))
+        if (await_workers_briefly(ahead))
             return true;
     return false;
 }
@@ -221,7 +242,7 @@ static int rest_workers(void)
     pthread_mutex_lock(&lock);
     EVB_LIST_EACH(&buses, node)
         if (idle && evb_workers_running(bus_of(node)->workers) > 0) {
-            idle = await_workers(bus_of(node)->workers);
+            idle = await_workers(bus_of(node));
             some = 1;
         }
     pthread_mutex_unlock(&lock);
@@ -244,7 +265,7 @@ int evbus_clock_advance(int64_t ms, void (*moved)(void *user), void *user)
     return rc > 0 ? turn_loops() /* what they have published */ : rc < 0 ? rc : next_ms;
 }
 
-static struct evb_consumers inspect_consumers(void)
+struct evb_consumers evb_ahead_inspect(void)
 {
     struct evb_consumers sum = {0};
     pthread_mutex_lock(&lock);
@@ -259,7 +280,7 @@ static int await_consumers(void)
 {
     for (int slices = 0; slices < SLICES; slices++)
         for (int64_t end_ms = evb_deadline_ms(SLICE_MS); evb_time_left_ms(end_ms) > 0;) {
-            if (!inspect_consumers().busy)
+            if (!evb_ahead_inspect().busy)
                 return 0;
             poll(NULL, 0, 1);
         }
@@ -270,9 +291,46 @@ int evb_ahead_advance_all(int64_t ms, void (*moved)(void *user), void *user)
 {
     if (evb_thread_in_callback()) /* fails, without the lock that another caller may hold */
         return evbus_clock_advance(ms, moved, user);
-    struct evb_consumers before = inspect_consumers();
+    struct evb_consumers before = evb_ahead_inspect();
     int next_ms = evbus_clock_advance(ms, moved, user);
-    struct evb_consumers after = inspect_consumers();
+    struct evb_consumers after = evb_ahead_inspect();
     bool idle = !before.busy && !after.busy && before.operations == after.operations;
     return next_ms < 0 || idle ? next_ms : await_consumers();
+}
+
+int evb_ahead_turn(int64_t ms, void (*moved)(void *user), void *user)
+{
+    (void)ms;
+    if (moved)
+        moved(user);
+    return turn_loops();
+}
+
+void evb_ahead_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user)
+{
+    pthread_mutex_lock(&lock);
+    EVB_LIST_EACH(&buses, node)
+        fn(bus_of(node), user);
+    pthread_mutex_unlock(&lock);
+}
+
+int64_t evb_ahead_left_ms(void)
+{
+    return atomic_load(&left_ms);
+}
+
+void evb_ahead_set_skip(int64_t next_ms, int64_t last_ms)
+{
+    atomic_store(&next_skip_ms, next_ms);
+    atomic_store(&last_skip_ms, last_ms);
+}
+
+int64_t evb_ahead_next_skip_ms(void)
+{
+    return atomic_load(&next_skip_ms);
+}
+
+int64_t evb_ahead_last_skip_ms(void)
+{
+    return atomic_load(&last_skip_ms);
 }

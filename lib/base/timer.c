@@ -88,6 +88,8 @@ struct timers {
     const struct evb_loop *loop;
     struct evb_timer **all, *first; /* `first`: the next that fires */
     size_t count, room;
+    int64_t work_ms; /* of the first EVB_TIMER_WORK */
+    bool renews;     /* makes each EVB_TIMER_RENEWAL due */
 };
 
 static int find_timer(const struct event_base *base, const struct event *event, void *arg)
@@ -97,6 +99,10 @@ static int find_timer(const struct event_base *base, const struct event *event, 
     (void)base;
     if (event_get_callback(event) != on_event || timer->loop != found->loop || !timer->at_ms)
         return 0;
+    if (found->renews && timer->kind == EVB_TIMER_RENEWAL)
+        timer->at_ms = evb_clock_mono_ms();
+    if (timer->kind == EVB_TIMER_WORK && timer->at_ms < found->work_ms)
+        found->work_ms = timer->at_ms;
     if (!found->first || timer->at_ms < found->first->at_ms)
         found->first = timer;
     if (found->count < found->room)
@@ -107,7 +113,7 @@ static int find_timer(const struct event_base *base, const struct event *event, 
 
 static struct timers find_timers(struct evb_loop *loop, struct evb_timer **all, size_t room)
 {
-    struct timers found = {.loop = loop, .all = all, .room = room};
+    struct timers found = {.loop = loop, .all = all, .room = room, .work_ms = INT64_MAX};
     event_base_foreach_event(loop->base, find_timer, &found);
     return found;
 }
@@ -135,6 +141,17 @@ int evb_timer_next_ms(struct evb_loop *loop)
     struct timers found = find_timers(loop, NULL, 0);
     int64_t ms = found.first ? found.first->at_ms - evb_clock_mono_ms() : INT_MAX;
     return ms < 0 ? 0 : ms > INT_MAX ? INT_MAX : (int)ms;
+}
+
+int64_t evb_timer_next_work_ms(struct evb_loop *loop)
+{
+    return find_timers(loop, NULL, 0).work_ms;
+}
+
+void evb_timer_renew_now(struct evb_loop *loop)
+{
+    event_base_foreach_event(loop->base, find_timer,
+                             &(struct timers){.loop = loop, .renews = true});
 }
 
 /* ---- backoff ---- */

@@ -7,12 +7,19 @@
 #define EVB_TIMER_H
 #include "base/loop.h"
 
+enum evb_timer_kind {                 /* what simulated time does with the timer of an idle bus */
+                      EVB_TIMER_WORK, /* stops at it */
+                      EVB_TIMER_HEARTBEAT, /* may skip it */
+                      EVB_TIMER_RENEWAL    /* fires it early, and then skips it */
+};
+
 struct evb_timer {
     /* fixed after init */
     struct evb_loop *loop;
     void (*fn)(void *user); /* on the loop; it may free the timer */
     void *user;
-    struct event *event; /* owned */
+    struct event *event;      /* owned */
+    enum evb_timer_kind kind; /* the owner sets it after evb_timer_init() */
     /* loop only */
     int64_t at_ms;    /* monotonic: when it fires; 0: stopped */
     int64_t grace_ms; /* the longest extension, see evb_timer_set_timeout(); 0: none */
@@ -33,7 +40,9 @@ void evb_timer_stop(struct evb_timer *timer);
 /* After the clock was moved ahead: fires the timers that are due, and rearms the others. On the
  * loop. */
 void evb_timer_follow(struct evb_loop *loop);
-int evb_timer_next_ms(struct evb_loop *loop); /* ms until the next timer; INT_MAX: none */
+int evb_timer_next_ms(struct evb_loop *loop);          /* ms until the next timer; INT_MAX: none */
+int64_t evb_timer_next_work_ms(struct evb_loop *loop); /* monotonic time; INT64_MAX: none */
+void evb_timer_renew_now(struct evb_loop *loop); /* evb_timer_follow() then fires the renewals */
 
 /* Exponential backoff with full jitter ("Exponential Backoff And Jitter", AWS 2015). The delay is
  * reset only after the server has worked for max_ms, so a server that fails again every second is

@@ -311,6 +311,15 @@ bool evb_workers_wait_idle(struct evb_workers *workers, int timeout_ms)
     return idle;
 }
 
+bool evb_workers_are_busy(struct evb_workers *workers, int blocked)
+{
+    pthread_mutex_lock(&workers->lock);
+    bool can_start = !evb_list_empty(&workers->queue) && workers->busy < workers->count;
+    bool busy = workers->busy > blocked || can_start;
+    pthread_mutex_unlock(&workers->lock);
+    return busy;
+}
+
 int evb_workers_running(const struct evb_workers *workers)
 {
     pthread_mutex_t *lock = (pthread_mutex_t *)&workers->lock;

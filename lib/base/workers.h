@@ -80,6 +80,8 @@ void evb_workers_note_progress(struct evb_workers *workers);
 bool evb_workers_are_hung(const struct evb_workers *workers);
 /* Until nothing is asked for and nothing runs; false: the time is up. Not on a worker's thread. */
 bool evb_workers_wait_idle(struct evb_workers *workers, int timeout_ms);
+/* Whether work runs or can start, apart from `blocked` threads that are not expected to finish. */
+bool evb_workers_are_busy(struct evb_workers *workers, int blocked);
 /* No thread sleeps any more: each leaves when nothing is left to do. The last one calls gone(user)
  * (NULL: nobody is told), or this call does where none was started. Never waits for a handler. */
 void evb_workers_leave(struct evb_workers *workers, void (*gone)(void *user), void *user);

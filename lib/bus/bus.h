@@ -56,6 +56,16 @@ struct evb_backpressure { /* of backpressure.c */
     atomic_uint wakes; /* written under lock */
 };
 
+struct evb_simulation {           /* of watch.c, between a test's thread and the loop */
+    atomic_int request;           /* for the next turn: an enum evb_request */
+    _Atomic int64_t horizon_ms;   /* monotonic: the end of the current evbus_memory_step() */
+    atomic_bool has_acted;        /* the request has changed something */
+    _Atomic int64_t idle_till_ms; /* monotonic: only periodic work is due before; 0: not idle */
+    /* loop only */
+    int64_t disconnected_ms; /* monotonic: when a turn last found it so */
+    bool is_clearing;        /* evbus_memory_clear() runs: the loss of the data is no gap */
+};
+
 struct evbus {
     atomic_int
         refs; /* the handle, the loop's teardown, subscriptions, queues, deferred deliveries */
@@ -99,6 +109,7 @@ struct evbus {
     struct evb_loop loop;
     struct evb_workers workers;
     struct evb_ahead ahead; /* for tests that move the clock */
+    struct evb_simulation simulation;
     struct evb_registry registry;
     struct evb_recent recent;        /* what history.local.events keeps */
     struct evb_flows flows;          /* of subscriptions whose events are inputs */

@@ -75,6 +75,15 @@ struct evb_feature {
     void (*health)(const struct evbus *bus, struct evb_buf *out);
     const char *name;
 
+    /* Hooks for tests on memory:// (watch.c). */
+    /* Monotonic: until when its periodic timers have only idle work; 0: they have other work. */
+    int64_t (*idle_till_ms)(struct evbus *bus);
+    /* Counts in their subscriptions' `blocked` the running handlers that time out by that monotonic
+     * time. True: there are more than before. */
+    bool (*find_blocked)(struct evbus *bus, int64_t horizon_ms);
+    bool (*reconnect)(struct evbus *bus); /* true: it had a connection that was waiting to retry */
+    void (*clear)(struct evbus *bus);     /* discards pending work; the bus is disconnected */
+
     /* Hooks for a subscription. Any thread. */
     /* Reads the subscription's options before the first event. 0, or an error with its message set.
      * detach() frees whatever was allocated, also after an error. */

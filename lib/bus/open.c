@@ -566,7 +566,7 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     bus->loop.idle = on_idle;
     bus->loop.stalled = on_stalled;
     bus->loop.user = bus;
-    bus->ahead.inspect = evb_watch_inspect;
+    evb_watch_init(bus);
     if (evb_ahead_join(&bus->ahead, &bus->loop, &bus->workers) != 0 || evb_drops_open(bus) != 0 ||
         evb_recent_init(&bus->recent, (uint32_t)number(bus, EVB_CFG_HISTORY_LOCAL_EVENTS)) != 0 ||
         open_partitions(bus) != 0 || evb_features_open(bus) != 0 || evb_restore_open(bus) != 0 ||

@@ -54,6 +54,8 @@ void evb_recover_retry(struct evbus *bus)
 static void count_gap(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
 {
     char from[EVB_TIME_TEXT], to[EVB_TIME_TEXT];
+    if (bus->simulation.is_clearing)
+        return;
     evb_time_write(from_us, from);
     evb_time_write(to_us, to);
     evb_count(&bus->metrics, EVB_COUNT_gaps, 1);
@@ -67,7 +69,8 @@ static void count_gap(struct evbus *bus, int64_t from_us, int64_t to_us, const s
 static void announce(struct evbus *bus, int64_t from_us, int64_t to_us, const struct evb_gap *gap)
 {
     count_gap(bus, from_us, to_us, gap);
-    tell(bus, from_us, to_us, gap);
+    if (!bus->simulation.is_clearing)
+        tell(bus, from_us, to_us, gap);
 }
 
 /* The end of the gap, rounded up because both clocks are truncated to milliseconds. The start may

@@ -1,9 +1,21 @@
-/* watch.h - the subscriptions whose consumers evbus_memory_advance() waits for. Any thread. */
+/* watch.h - a bus's part in simulated time: what it reports to the thread of a test, and what it
+ * does on request (simulate.c). */
 #ifndef EVB_WATCH_H
 #define EVB_WATCH_H
-#include "base/ahead.h"
+#include "bus/bus.h"
 
-/* Adds the state of the bus that contains `ahead`. */
-void evb_watch_inspect(struct evb_ahead *ahead, struct evb_consumers *consumers);
+enum evb_request { /* runs on the loop, at the start of its next turn */
+                   EVB_REQUEST_NONE,
+                   EVB_REQUEST_RECONNECT, /* without the backoff, unless the store has an outage */
+                   EVB_REQUEST_RENEW,     /* leases and groups */
+                   EVB_REQUEST_FIND_BLOCKED, /* handlers that time out by `horizon_ms` */
+                   EVB_REQUEST_CLEAR,        /* disconnect, and discard pending events */
+                   EVB_REQUEST_START,        /* connect again after that */
+                   EVB_REQUEST_END_CLEAR
+};
+
+void evb_watch_init(struct evbus *bus); /* before evb_ahead_join() */
+/* The URL of its store; NULL: it uses a real server, or none. Any thread. */
+const char *evb_watch_store(const struct evbus *bus);
 
 #endif

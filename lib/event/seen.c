@@ -316,6 +316,12 @@ void evb_seen_forget_id(struct evb_seen *seen, const char *id, size_t length)
         forget_id(seen, place);
 }
 
+void evb_seen_forget_ids(struct evb_seen *seen)
+{
+    for (size_t i = 0; i < seen->window; i++)
+        forget_id(seen, &seen->ring[i]);
+}
+
 void evb_seen_prune(struct evb_seen *seen, int64_t now_ms, int64_t idle_ms)
 {
     while (!evb_list_empty(&seen->idle) && now_ms - longest_idle(seen)->heard_ms > idle_ms)

@@ -69,6 +69,7 @@ void evb_seen_take_back(struct evb_seen *seen, const char *node, uint64_t seq, u
 size_t evb_seen_name(const char *id, const char *scope, char out[EVB_SEEN_NAME]);
 bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, int64_t now_ms);
 void evb_seen_forget_id(struct evb_seen *seen, const char *id, size_t length);
+void evb_seen_forget_ids(struct evb_seen *seen);
 /* Forgets nodes not heard of for `idle_ms`. */
 void evb_seen_prune(struct evb_seen *seen, int64_t now_ms, int64_t idle_ms);
 

@@ -259,7 +259,7 @@ int evb_explicit_take(evbus_sub *sub, struct evb_thread *thread, evbus_event **e
 bool evb_explicit_is_busy(evbus_sub *sub)
 {
     pthread_mutex_lock(&sub->lock);
-    bool busy = sub->lanes->helpers > 0 || can_start(sub);
+    bool busy = sub->lanes->helpers > atomic_load(&sub->extra->blocked) || can_start(sub);
     pthread_mutex_unlock(&sub->lock);
     return busy;
 }

@@ -43,7 +43,7 @@ int evb_explicit_init(evbus_sub *sub, struct evb_lanes *lanes, int width,
 /* Starts up to `max` events and returns their number, or EVBUS_ENOMEM. Call it between
  * evb_flights_enter() and evb_flights_leave(). */
 int evb_explicit_take(evbus_sub *sub, struct evb_thread *thread, evbus_event **events, int max);
-/* Whether it has an event in flight, or can start one. */
+/* Whether it has an event in flight that is not `blocked`, or can start one. */
 bool evb_explicit_is_busy(evbus_sub *sub);
 /* Ends the subscription and returns its events in flight; completing them fails from now on. */
 void evb_explicit_abandon(evbus_sub *sub);

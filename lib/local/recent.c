@@ -41,6 +41,20 @@ void evb_recent_fini(struct evb_recent *recent)
     recent->limit = 0;
 }
 
+void evb_recent_clear(struct evb_recent *recent)
+{
+    for (size_t i = 0; recent->limit && i < EVB_METRIC_SHARDS; i++) {
+        struct evb_recent_ring *ring = &recent->rings[i];
+        for (bool any = true; any;) {
+            pthread_mutex_lock(&ring->lock);
+            any = ring->first < ring->next;
+            evbus_event *oldest = any ? pop_oldest(ring, recent->limit) : NULL;
+            pthread_mutex_unlock(&ring->lock);
+            evbus_event_unref(oldest);
+        }
+    }
+}
+
 /* False: there is no room yet. *oldest is what has to go, or NULL. */
 static bool push_one(struct evb_recent_ring *ring, uint32_t limit, evbus_event *event,
                      evbus_event **oldest)

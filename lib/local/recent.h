@@ -28,6 +28,7 @@ struct evb_recent {
 /* 0 or EVBUS_ENOMEM. Zeroed memory is one with limit 0, and may be given back too. */
 int evb_recent_init(struct evb_recent *recent, uint32_t limit);
 void evb_recent_fini(struct evb_recent *recent);
+void evb_recent_clear(struct evb_recent *recent);
 /* Keeps a reference to a frozen event; the oldest ones of its ring make room. limit is not 0. */
 void evb_recent_push(struct evb_recent *recent, evbus_event *event);
 

@@ -108,6 +108,7 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     bool feeds_group;           /* loop only: it is the internal reader of a pattern group */
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;
+    atomic_int blocked;              /* handler calls that simulated time does not wait for */
     _Atomic int64_t acked;           /* in a group: acknowledged jobs */
     _Atomic int64_t in_time;         /* with a timeout: jobs that succeeded or failed before it */
     _Atomic int64_t leading;         /* its fencing number while it leads; 0: it does not */

@@ -1,5 +1,6 @@
 /* group_index.c - the registry of groups, read by publishers. Loop only. */
 #include "redis/group_index.h"
+#include "base/ahead.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
@@ -68,6 +69,11 @@ void evb_grouped_lost(struct evb_grouped *grouped)
 {
     grouped->known = grouped->anew = grouped->patterns_denied = false;
     grouped->patterns_call = 0;
+}
+
+void evb_grouped_clear(struct evb_grouped *grouped)
+{
+    forget_types(&grouped->types);
 }
 
 bool evb_grouped_is_known(const struct evb_grouped *grouped)
@@ -543,7 +549,8 @@ static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, boo
             evb_grouped_add_key(grouped, &args.keys, pattern_keys[key], group, "", channel);
     }
     EVB_WORDS(&args.values, grouped->control, EVB_NUMBER(LATE_MS),
-              EVB_NUMBER(2 * (LATE_MS + grouped->interval_ms)), only_seen ? "1" : "0");
+              EVB_NUMBER(2 * (LATE_MS + grouped->interval_ms) + evb_ahead_last_skip_ms()),
+              only_seen ? "1" : "0");
     return evb_asks_run(grouped->asks, EVB_SCRIPT_FORGET, &args, fn, grouped);
 }
 

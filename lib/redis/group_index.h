@@ -59,6 +59,7 @@ int evb_grouped_init(struct evb_grouped *grouped, struct evb_stream *stream, str
 void evb_grouped_fini(struct evb_grouped *grouped);
 /* The connection is gone; what was known stays true enough until the next one. */
 void evb_grouped_lost(struct evb_grouped *grouped);
+void evb_grouped_clear(struct evb_grouped *grouped); /* forgets the groups, without a warning */
 bool evb_grouped_is_known(const struct evb_grouped *grouped);
 void evb_grouped_read(struct evb_grouped *grouped); /* once more, if it is being read */
 /* The registry has it, and what was read before was asked before. */

@@ -2,13 +2,9 @@
 #include "testing/advance.h"
 #include <stddef.h>
 
-enum {
-    MIN_STEP_MS = 20,  /* timers within one step fire together */
-    MAX_ROUNDS = 10000 /* for a program that never becomes idle */
-};
+enum { MAX_ROUNDS = 10000 }; /* for a program that never becomes idle */
 
 struct step {
-    const struct evb_memory_host *host;
     evb_wait_idle_fn wait_idle;
     void *user;
     int64_t ms;
@@ -22,30 +18,29 @@ static void on_clock_moved(void *user)
     step->activity = step->wait_idle(step->ms, step->user);
 }
 
-/* Advances the clocks, then runs the servers and the buses until both are idle. Returns the
- * milliseconds until the next timer of either, or an error. */
-static int take_step(struct step *step)
+int evb_advance_step(const struct evb_memory_host *host, int64_t ms, evb_wait_idle_fn wait_idle,
+                     void *user)
 {
-    int next_ms = step->host->clock_advance(step->ms, on_clock_moved, step);
+    struct step step = {.wait_idle = wait_idle, .user = user, .ms = ms};
+    int next_ms = host->clock_advance(ms, on_clock_moved, &step);
     for (int round = 1; next_ms >= 0 && round < MAX_ROUNDS; round++) {
-        unsigned before = step->activity.count;
-        step->activity = step->wait_idle(0, step->user);
-        if (step->activity.count == before && next_ms > 0)
+        unsigned before = step.activity.count;
+        step.activity = wait_idle(0, user);
+        if (step.activity.count == before && next_ms > 0)
             break;
-        next_ms = step->host->clock_advance(0, NULL, NULL);
+        next_ms = host->clock_advance(0, NULL, NULL);
     }
-    return next_ms < step->activity.due_ms ? next_ms : step->activity.due_ms;
+    return next_ms < step.activity.due_ms ? next_ms : step.activity.due_ms;
 }
 
 int evb_advance(const struct evb_memory_host *host, int64_t ms, evb_wait_idle_fn wait_idle,
                 void *user)
 {
-    struct step step = {.host = host, .wait_idle = wait_idle, .user = user};
-    int next_ms = take_step(&step);
-    for (; next_ms >= 0 && ms > 0; ms -= step.ms) {
-        step.ms = next_ms < MIN_STEP_MS ? MIN_STEP_MS : next_ms;
-        step.ms = step.ms < ms ? step.ms : ms;
-        next_ms = take_step(&step);
+    int next_ms = evb_advance_step(host, 0, wait_idle, user);
+    while (next_ms >= 0 && ms > 0) {
+        int64_t step_ms = evb_memory_step_ms(next_ms, ms);
+        next_ms = evb_advance_step(host, step_ms, wait_idle, user);
+        ms -= step_ms;
     }
     return next_ms < 0 ? next_ms : 0;
 }

@@ -109,9 +109,18 @@ static struct evb_activity wait_all_idle(int64_t step_ms, void *user)
     return all;
 }
 
-static int advance(const struct evb_memory_host *host, int64_t ms)
+static int step(const struct evb_memory_host *host, int64_t ms)
 {
-    return evb_advance(host, ms, wait_all_idle, NULL);
+    return evb_advance_step(host, ms, wait_all_idle, NULL);
+}
+
+static bool has_fault(const char *url, enum evb_memory_fault fault)
+{
+    lock_stores();
+    const struct named *store = *find(&running, url);
+    bool has = store && evb_store_server_has_fault(store->server, fault);
+    unlock_stores();
+    return has;
 }
 
 static void reset(const char *url)
@@ -128,7 +137,7 @@ static void reset(const char *url)
 
 __attribute__((visibility("default"))) const struct evb_memory_module *evbus_memory_module(void)
 {
-    static const struct evb_memory_module module = {open_store, connect_store, inject, advance,
-                                                    reset};
+    static const struct evb_memory_module module = {open_store, connect_store, inject,
+                                                    step,       has_fault,     reset};
     return &module;
 }

@@ -532,6 +532,16 @@ void evb_store_server_inject(struct evb_store_server *server, enum evb_memory_fa
     pthread_mutex_unlock(&server->lock);
 }
 
+bool evb_store_server_has_fault(struct evb_store_server *server, enum evb_memory_fault fault)
+{
+    pthread_mutex_lock(&server->lock);
+    bool has = fault == EVB_MEMORY_DELAY_MS       ? server->delay_us > 0
+               : fault == EVB_MEMORY_LOST_ANSWERS ? server->lose > 0
+                                                  : server->state != EVBUS_TEST_SERVES;
+    pthread_mutex_unlock(&server->lock);
+    return has;
+}
+
 struct evb_activity evb_store_server_wait_idle(struct evb_store_server *server)
 {
     pthread_mutex_lock(&server->lock);

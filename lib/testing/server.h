@@ -17,6 +17,7 @@ void evb_store_server_stop(struct evb_store_server *server);
 int evb_store_server_connect(struct evb_store_server *server);
 void evb_store_server_inject(struct evb_store_server *server, enum evb_memory_fault fault,
                              int64_t value);
+bool evb_store_server_has_fault(struct evb_store_server *server, enum evb_memory_fault fault);
 struct evb_activity evb_store_server_wait_idle(struct evb_store_server *server);
 
 #endif

@@ -145,6 +145,20 @@ static void publish_all(struct evbus *bus, bool last)
         publish_batch(bus, batch);
 }
 
+static void clear(struct evbus *bus)
+{
+    struct evb_accumulator *open = &evb_batches_of(bus)->open;
+    struct evb_batch *batch;
+    size_t count = evb_accumulator_close(open, false);
+    while (count-- > 0 && (batch = evb_accumulator_take(open))) {
+        int64_t events = batch->count;
+        evb_account_release_reports(&bus->account, events, batch->size);
+        evb_batch_keep_asking(batch);
+        drop(bus, batch, (uint32_t)events - count_members(batch),
+             evb_fail(EVBUS_ECLOSED, "a test has cleared the store"));
+    }
+}
+
 static bool flush(struct evbus *bus)
 {
     publish_all(bus, false);
@@ -226,5 +240,6 @@ const struct evb_feature evb_feature_batch = {.state = sizeof(struct evb_batches
                                               .open = open_batches,
                                               .batch = evb_batch_join,
                                               .flush = flush,
+                                              .clear = clear,
                                               .close = close_batches,
                                               .free = free_batches};

@@ -75,6 +75,12 @@ static bool close_claims(struct evbus *bus, enum evb_close_phase phase)
     return !is_busy(bus, phase);
 }
 
+static void clear_claims(struct evbus *bus)
+{
+    EVB_LIST_EACH(&evb_claims_of(bus)->subs, node)
+        evb_claim_sub_clear(node);
+}
+
 /* Unfinished claims of subscriptions are resumed before calls for keys are resent. */
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
@@ -105,6 +111,7 @@ const struct evb_feature evb_feature_claim = {.state = sizeof(struct evb_claims)
                                               .link_up = on_link_up,
                                               .link_down = on_link_down,
                                               .close = close_claims,
+                                              .clear = clear_claims,
                                               .free = free_claims,
                                               .attach = evb_claim_sub_attach,
                                               .wait = wait,

@@ -684,3 +684,10 @@ void evb_claim_sub_detach(evbus_sub *sub)
     evb_free(claims->prefix);
     evb_free(claims);
 }
+
+void evb_claim_sub_clear(struct evb_node *node)
+{
+    struct evb_claim_sub *claims = evb_container(node, struct evb_claim_sub, node);
+    let_waiting_go(claims);
+    let_go(claims, &claims->fresh);
+}

@@ -59,6 +59,16 @@ static void on_lost(struct evbus *bus, const struct evb_lost_type *type)
             add(&all[part->number], type);
 }
 
+static void clear(struct evbus *bus)
+{
+    struct notes *all = *notes_of(bus);
+    for (int i = 0; all && i < bus->partition->count; i++) {
+        pthread_mutex_lock(&all[i].lock);
+        all[i].count = all[i].lost.count = all[i].unconfirmed.count = 0;
+        pthread_mutex_unlock(&all[i].lock);
+    }
+}
+
 /* ---- sending ---- */
 
 static void forget_sent(struct notes *notes)
@@ -182,5 +192,6 @@ const struct evb_feature evb_feature_history_drops = {.state = sizeof(struct not
                                                       .heartbeat = look,
                                                       .progress = look,
                                                       .lost = on_lost,
+                                                      .clear = clear,
                                                       .flush = flush_notes,
                                                       .close = close_notes};

@@ -16,6 +16,7 @@
 #include "features/group/group_retry.h"
 #include "features/group/group_settle.h"
 #include "features/group/group_share.h"
+#include "features/group/group_simulation.h"
 #include "features/group/group_timeout.h"
 #include "features/group/group_trial.h"
 #include "local/call.h"
@@ -58,8 +59,11 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
 {
     struct evb_member *member = evb_member_of(call->sub);
     struct evb_hold *hold = hold_of(call);
-    if (member->timeout_ms &&
-        atomic_exchange(&hold->handler, EVB_HANDLER_IDLE) == EVB_HANDLER_HUNG) {
+    bool hung =
+        member->timeout_ms && atomic_exchange(&hold->handler, EVB_HANDLER_IDLE) == EVB_HANDLER_HUNG;
+    if (hung || atomic_load(&hold->is_blocked))
+        evb_group_unblock(call->sub);
+    if (hung) {
         atomic_fetch_sub(&member->hung, 1);
         evb_bus_progress(call->sub->keeper);
     }
@@ -147,8 +151,10 @@ static struct evb_groups *groups_new(struct evb_partition *part)
     if (evb_timer_init(&all->timer, &bus->loop, evb_group_on_timer, all) == 0 &&
         evb_timer_init(&all->share_timer, &bus->loop, evb_group_share_on_timer, all) == 0 &&
         evb_group_wire_init(&all->wire, evb_redis_stream(redis), bus->node) == 0 &&
-        evb_blocking_init(&all->link, redis, &evb_group_link_hooks, all) == 0)
+        evb_blocking_init(&all->link, redis, &evb_group_link_hooks, all) == 0) {
+        all->timer.kind = EVB_TIMER_RENEWAL;
         return all;
+    }
     groups_free(all);
     return NULL;
 }
@@ -425,7 +431,7 @@ void evb_group_on_timer(void *groups)
 {
     struct evb_groups *all = groups;
     int64_t now_ms = evb_clock_mono_ms();
-    bool beats = is_due(&all->beat_at_ms, now_ms, all->wire.beat_ms);
+    bool beats = is_due(&all->beat_at_ms, now_ms, all->wire.beat_ms) || evb_ahead_next_skip_ms();
     bool renews = is_due(&all->renew_at_ms, now_ms, all->reclaim_ms / 3);
     bool takes = is_due(&all->takeover_at_ms, now_ms, all->reclaim_ms / 2);
     bool notes = is_due(&all->minute_at_ms, now_ms, 60000);
@@ -869,6 +875,10 @@ const struct evb_feature evb_feature_group = {.labelled = labelled,
                                               .progress = progress,
                                               .inbox = on_inbox,
                                               .close = close_groups,
+                                              .idle_till_ms = evb_group_idle_till_ms,
+                                              .find_blocked = evb_group_find_blocked,
+                                              .reconnect = evb_group_reconnect,
+                                              .clear = evb_group_clear,
                                               .attach = attach,
                                               .start = start,
                                               .wait = wait,

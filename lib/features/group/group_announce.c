@@ -203,7 +203,7 @@ static void call_member(struct evb_group *group)
     const struct evb_group_wire *wire = &group->all->wire;
     const struct evb_group_name *name = &group->name;
     char *const *keys = wire->stream->keys;
-    int64_t beats_ms = wire->beat_ms * BEATS;
+    int64_t beats_ms = wire->beat_ms * BEATS, skip_ms = evb_ahead_next_skip_ms();
     char newest[EVB_POSITION_TEXT] = "";
     int64_t now_ms = evb_clock_mono_ms();
     if (!evb_group_stands(group) || now_ms >= group->announce.examine_at_ms) {
@@ -214,7 +214,8 @@ static void call_member(struct evb_group *group)
         group->announce.joined_ms = evb_clock_us() / 1000;
     char lifetime[24];
     snprintf(lifetime, sizeof lifetime, "%s%lld", wire->adopts_ttl ? "?" : "",
-             (long long)(wire->ttl_ms > beats_ms ? wire->ttl_ms : beats_ms));
+             (long long)(skip_ms + (wire->ttl_ms > beats_ms ? wire->ttl_ms : beats_ms)));
+    beats_ms += skip_ms + evb_ahead_last_skip_ms();
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, keys[EVB_KEY_GROUPS], name->key, wire->bell);
     if (group->feed)

@@ -37,6 +37,7 @@ struct evb_hold {
     _Atomic int64_t until_ms;
     _Atomic int64_t deadline_ms; /* monotonic: when it times out; 0: not begun, or no timeout */
     atomic_int handler;          /* EVB_HANDLER_*, only with a timeout */
+    atomic_bool is_blocked;      /* it counts in its subscription's `blocked` */
     /* written before `handler` becomes RUNNING */
     const evbus_event *handled; /* only compared */
     uint64_t lane;              /* its key among the workers */

@@ -499,7 +499,7 @@ static long long length(const struct evb_node *list)
 void evb_group_drop_all(struct evb_group *group)
 {
     long long unheard = length(&group->acks) + length(&group->told_acks);
-    if (unheard)
+    if (unheard && !group->all->bus->simulation.is_clearing)
         evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
                 "%s: group %s: %lld %s will be redelivered, because the acknowledgement "
                 "did not reach Redis",

@@ -102,7 +102,7 @@ static bool holds(const struct evb_durable *durable)
 
 static int64_t lease_ms(const struct evb_durable *durable)
 {
-    return evb_config_number(bus_of(durable)->config, EVB_CFG_LEASE_TTL);
+    return evb_config_number(bus_of(durable)->config, EVB_CFG_LEASE_TTL) + evb_ahead_next_skip_ms();
 }
 
 /* Have all places been given back? */
@@ -340,6 +340,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
     if (!durable->key || !durable->owner ||
         evb_timer_init(&durable->timer, &bus->loop, on_timer, durable) != 0)
         return evb_fail_memory(); /* the subscription frees it */
+    durable->timer.kind = EVB_TIMER_RENEWAL;
     evb_hand_over_limit_claims(sub);
     /* Claims, and queues without ack=explicit, report what is handled themselves. */
     bool reports = sub->extra->part[EVB_PART_claim] || sub->deliver == EVB_DELIVER_QUEUE;

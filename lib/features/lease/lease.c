@@ -21,7 +21,7 @@ static void lease_begin_member(struct evb_lease_member *member, const char *plac
 
 static int64_t lease_ttl_ms(const struct evb_lease *lease)
 {
-    return evb_config_number(lease->bus->config, EVB_CFG_LEASE_TTL);
+    return evb_config_number(lease->bus->config, EVB_CFG_LEASE_TTL) + evb_ahead_next_skip_ms();
 }
 
 struct evb_lease *evb_lease_new(struct evbus *bus, const char *name)
@@ -43,8 +43,10 @@ struct evb_lease *evb_lease_new(struct evbus *bus, const char *name)
     lease->waiting = evb_buf_take(&waiting);
     lease->notice = evb_buf_take(&notice);
     if (lease->name && lease->key && lease->waiting && lease->notice &&
-        evb_timer_init(&lease->timer, &bus->loop, on_timer, lease) == 0)
+        evb_timer_init(&lease->timer, &bus->loop, on_timer, lease) == 0) {
+        lease->timer.kind = EVB_TIMER_RENEWAL;
         return lease;
+    }
     evb_lease_unref(lease);
     return NULL;
 }

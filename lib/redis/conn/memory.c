@@ -1,4 +1,4 @@
-/* memory.c - see memory.h. Also the evbus_memory_*() functions of evbus_test.h. */
+/* memory.c - see memory.h. Also the functions of evbus_test.h that concern only a store. */
 #include "redis/conn/memory.h"
 #include "base/ahead.h"
 #include "base/clock.h"
@@ -152,12 +152,23 @@ int evbus_memory_lose_answers(const char *url, int count)
     return inject(__func__, url, EVB_MEMORY_LOST_ANSWERS, count, INT_MAX);
 }
 
-int evbus_memory_advance(int64_t ms)
+int evb_memory_step(int64_t ms)
 {
-    if (ms < 0)
-        return evb_fail(EVBUS_EINVAL, "%s: the time must not be negative", __func__);
     const struct evb_memory_module *module = load();
-    return module ? module->advance(&host, ms) : EVBUS_ENOTSUP;
+    return module ? module->step(&host, ms) : EVBUS_ENOTSUP;
+}
+
+int evb_memory_settle(void)
+{
+    static const struct evb_memory_host loops_only = {.clock_advance = evb_ahead_turn};
+    const struct evb_memory_module *module = load();
+    return module ? module->step(&loops_only, 0) : EVBUS_ENOTSUP;
+}
+
+bool evb_memory_has_fault(const char *url, enum evb_memory_fault fault)
+{
+    const struct evb_memory_module *module = atomic_load(&loaded);
+    return module && module->has_fault(url, fault);
 }
 
 int evbus_memory_reset(const char *url)

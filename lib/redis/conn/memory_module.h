@@ -24,9 +24,19 @@ struct evb_memory_module {
     int (*connect)(const struct evb_memory_host *host, const char *url); /* a connected socket */
     int (*inject)(const struct evb_memory_host *host, const char *url, enum evb_memory_fault fault,
                   int64_t value);
-    int (*advance)(const struct evb_memory_host *host, int64_t ms); /* 0 or EVBUS_E* */
+    /* One step of the clocks. Returns the ms until the next timer when all are idle, or EVBUS_E*. */
+    int (*step)(const struct evb_memory_host *host, int64_t ms);
+    bool (*has_fault)(const char *url, enum evb_memory_fault fault);
     void (*reset)(const char *url);
 };
+
+/* The length of the step to the next timer. Timers within the shortest step fire together. */
+static inline int64_t evb_memory_step_ms(int next_ms, int64_t left_ms)
+{
+    enum { MIN_STEP_MS = 20 };
+    int64_t ms = next_ms < MIN_STEP_MS ? MIN_STEP_MS : next_ms;
+    return ms < left_ms ? ms : left_ms;
+}
 
 /* The module's only export. */
 const struct evb_memory_module *evbus_memory_module(void);

@@ -84,6 +84,7 @@ int evb_blocking_init(struct evb_blocking *blocking, struct evb_redis *redis,
     *blocking = (struct evb_blocking){.redis = redis, .hooks = hooks, .user = user};
     evb_backoff_init(&blocking->backoff, redis->set.backoff_ms, redis->set.backoff_max_ms);
     int rc = evb_conn_init(&blocking->conn, redis->client, &type, redis->set.max_frame, blocking);
+    blocking->conn.deadline.kind = EVB_TIMER_HEARTBEAT;
     return rc == 0 ? evb_timer_init(&blocking->timer, redis->loop, on_timer, blocking) : rc;
 }
 

@@ -1,0 +1,261 @@
+/* test_simulation.c - a bus on memory:// that outlives tests, long times and blocked handlers. */
+#include "harness/bus.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <evbus_test.h>
+#include <stdio.h>
+#include <string.h>
+
+#define URL     "memory://simulation"
+#define HOUR_MS INT64_C(3600000)
+#define DAY_MS  (24 * HOUR_MS)
+
+static evbus *bus;
+static atomic_int handled, gaps, warnings;
+static atomic_bool released;
+
+static void advance(int64_t ms)
+{
+    ck_assert_msg(evbus_memory_advance(ms) == 0, "%s", evbus_last_error());
+}
+
+static void clear(void)
+{
+    ck_assert_msg(evbus_memory_clear(URL) == 0, "%s", evbus_last_error());
+}
+
+static void count_warning(int level, const char *line, void *user)
+{
+    (void)level, (void)user;
+    if (!strstr(line, "nothing persists") && warnings++ == 0)
+        fprintf(stderr, "# %s\n", line);
+}
+
+static evbus *open_bus(void)
+{
+    evbus *opened = bus_with("redis.url", URL, "lease.ttl", "30s", NULL);
+    bus_subscribe(opened, "evbus.gap", NULL, handle_count, &gaps);
+    return opened;
+}
+
+static void setup(void)
+{
+    handled = gaps = warnings = 0;
+    released = false;
+    bus = open_bus();
+    advance(0);
+}
+
+static void teardown(void)
+{
+    released = true;
+    bus_end(bus);
+    ck_assert_int_eq(evbus_memory_reset(URL), 0);
+}
+
+static const struct {
+    const char *pattern, *options;
+} kinds[] = {{"order.paid", ""},         {"order.paid", "group=g"},   {"order.*", "group=g"},
+             {"order.paid", "leader=l"}, {"order.paid", "durable=d"}, {"order.paid", "claim=c"},
+             {"order.paid", "from=all"}};
+
+static void subscribe_kind(evbus *to, int kind)
+{
+    bus_subscribe(to, kinds[kind].pattern, kinds[kind].options, handle_count, &handled);
+    advance(0);
+}
+
+static void publish(int64_t delay_ms)
+{
+    evbus_event *event = evbus_event_new("order.paid");
+    if (delay_ms)
+        ck_assert_int_eq(evbus_event_set_delay(event, delay_ms), 0);
+    ck_assert_int_ge(evbus_publish_event(bus, event, 0), 0);
+    evbus_event_unref(event);
+}
+
+START_TEST(cleared_bus_is_connected_with_its_subscriptions)
+{
+    subscribe_kind(bus, _i);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, NULL);
+    for (int test = 1; test <= 3; test++) {
+        publish(0);
+        publish(60000);
+        advance(0);
+        ck_assert_int_eq(handled, test);
+        advance(test == 2 ? 10000 : 0);
+        clear();
+        ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_HYBRID);
+    }
+    advance(120000);
+    ck_assert_int_eq(handled, 3);
+    ck_assert_int_eq(gaps, 0);
+    ck_assert_int_eq(warnings, 0);
+}
+END_TEST
+
+START_TEST(clear_discards_what_an_outage_has_held)
+{
+    subscribe_kind(bus, _i);
+    ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_AWAY), 0);
+    advance(0);
+    publish(0);
+    advance(0);
+    clear();
+    handled = 0;
+    advance(120000);
+    ck_assert_int_eq(handled, 0);
+    publish(0);
+    advance(0);
+    ck_assert_int_eq(handled, 1);
+    ck_assert_int_eq(gaps, 0);
+}
+END_TEST
+
+START_TEST(clear_discards_backlogs_and_batches)
+{
+    evbus_event *event = evbus_event_new("order.paid");
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "order.>", _i ? "group=g" : NULL, 0);
+    advance(0);
+    publish(0);
+    ck_assert_int_ge(evbus_publish_event(bus, event, EVBUS_BATCH), 0);
+    evbus_event_unref(event);
+    advance(0);
+    clear();
+    advance(120000);
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 0);
+    publish(0);
+    advance(0);
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
+    evbus_event_unref(event);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+END_TEST
+
+START_TEST(idle_waits_for_the_reconnect_but_not_for_an_outage)
+{
+    subscribe_kind(bus, 1);
+    ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_AWAY), 0);
+    advance(20000);
+    publish(0);
+    advance(0);
+    ck_assert_int_eq(handled, 0);
+    ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_SERVES), 0);
+    ck_assert_int_eq(evbus_memory_lose_answers(URL, _i), 0);
+    advance(0);
+    ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_HYBRID);
+    ck_assert_int_eq(handled, 1);
+}
+END_TEST
+
+/* Without skipping, the month would take far longer than the test may. */
+START_TEST(month_keeps_leases_and_groups_alive)
+{
+    evbus *standby = open_bus();
+    subscribe_kind(bus, _i);
+    if (_i >= 1 && _i <= 5)
+        subscribe_kind(standby, _i);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, NULL);
+    int64_t gained = evbus_stat(bus, "leases_gained");
+    publish(30 * DAY_MS);
+    advance(30 * DAY_MS - HOUR_MS);
+    ck_assert_int_eq(handled, 0);
+    advance(2 * HOUR_MS);
+    ck_assert_int_eq(handled, 1);
+    ck_assert_int_eq(evbus_stat(bus, "leases_gained"), gained);
+    ck_assert_int_eq(evbus_stat(bus, "leases_lost") + evbus_stat(standby, "leases_gained"), 0);
+    ck_assert_int_eq(evbus_stat(bus, "disconnects") + gaps + warnings, 0);
+    bus_end(standby);
+}
+END_TEST
+
+START_TEST(standby_takes_over_in_time_after_a_skip)
+{
+    evbus *leader = open_bus();
+    subscribe_kind(leader, 3);
+    subscribe_kind(bus, 3);
+    advance(DAY_MS);
+    ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_AWAY), 0);
+    advance(0);
+    evbus_free(leader);
+    ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_SERVES), 0);
+    advance(120000);
+    ck_assert_int_eq(evbus_stat(bus, "leases_gained"), 1);
+}
+END_TEST
+
+START_TEST(group_without_members_expires_during_a_skip)
+{
+    evbus *worker = open_bus();
+    subscribe_kind(worker, 1);
+    bus_end(worker);
+    publish(0);
+    advance(23 * HOUR_MS);
+    ck_assert_int_eq(gaps, 0);
+    advance(2 * HOUR_MS);
+    ck_assert_int_eq(gaps, 1);
+}
+END_TEST
+
+static int note_kind(evbus_sub *sub, evbus_event *event, void *text)
+{
+    (void)sub;
+    strcat(text, strcmp(evbus_event_type(event), "order.paid") == 0 ? "e" : "p");
+    return 0;
+}
+
+START_TEST(polls_and_scheduled_events_keep_their_order)
+{
+    static char order[40];
+    order[0] = '\0';
+    bus_subscribe(bus, "order.paid", "poll=2h when=always", note_kind, order);
+    publish(7 * HOUR_MS);
+    publish(3 * HOUR_MS);
+    advance(9 * HOUR_MS);
+    ck_assert_str_eq(order, "peppep");
+}
+END_TEST
+
+static int block_once(evbus_sub *sub, evbus_event *job, void *user)
+{
+    handle_count(sub, job, user);
+    while (evbus_event_attempt(job) == 1 && !released)
+        nap_us(10000);
+    return 0;
+}
+
+START_TEST(blocked_handler_times_out_only_if_the_step_includes_that)
+{
+    bus_subscribe(bus, "order.paid", "group=g timeout=10m deliver=workers key=none", block_once,
+                  &handled);
+    advance(0);
+    publish(0);
+    ck_assert_int_eq(evbus_memory_advance(_i ? HOUR_MS : 1000), _i ? 0 : EVBUS_ETIMEDOUT);
+    ck_assert_int_eq(handled, 1 + _i);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    enum { KINDS = sizeof kinds / sizeof kinds[0] };
+    Suite *suite = suite_create("simulation");
+    TCase *tests = tcase_create("simulation"), *blocked = tcase_create("blocked");
+    suite_set_timeout(tests, 60);
+    tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_add_loop_test(tests, cleared_bus_is_connected_with_its_subscriptions, 0, KINDS);
+    tcase_add_loop_test(tests, clear_discards_what_an_outage_has_held, 0, KINDS);
+    tcase_add_loop_test(tests, clear_discards_backlogs_and_batches, 0, 2);
+    tcase_add_loop_test(tests, idle_waits_for_the_reconnect_but_not_for_an_outage, 0, 3);
+    tcase_add_loop_test(tests, month_keeps_leases_and_groups_alive, 0, KINDS);
+    tcase_add_test(tests, standby_takes_over_in_time_after_a_skip);
+    tcase_add_test(tests, group_without_members_expires_during_a_skip);
+    tcase_add_test(tests, polls_and_scheduled_events_keep_their_order);
+    suite_add_tcase(suite, tests);
+    suite_set_timeout(blocked, 120);
+    tcase_add_checked_fixture(blocked, setup, teardown);
+    tcase_add_loop_test(blocked, blocked_handler_times_out_only_if_the_step_includes_that, 0, 2);
+    suite_add_tcase(suite, blocked);
+    return suite_run(suite, argc, argv);
+}
