@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 def evbus_store(monkeypatch: pytest.MonkeyPatch) -> Iterator[Store]:
     """An evbus.testing.Store that is emptied after the test. EVBUS_REDIS_URL names it meanwhile.
 
-    A memory:// URL in that variable is kept, so that a bus from import time uses the same store. A bus on a real
-    server causes an evbus.testing.RealServerWarning.
+    A memory:// URL in that variable is kept, so that a bus from import time uses the same store, and stays
+    subscribed for the next test. A bus on a real server causes an evbus.testing.RealServerWarning.
     """
     from evbus.testing import Store
 

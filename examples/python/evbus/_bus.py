@@ -26,6 +26,7 @@ from ._job_list import JobPage, JobState
 from ._lib import BusHandle, Code, api, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
 from ._options import given, log, option_string
+from ._queue import BATCH
 from ._room import Waiters, when_room
 from ._subscription import Events, Subscription
 from ._tasks import Tasks, is_coroutine_function, running_loop
@@ -89,6 +90,7 @@ class Bus:
         self._inherited: List[Spec] = []  # the handlers of the parent process
         self._permanent: Optional[List[Handler]] = None  # the handlers at the first `with`
         self._waiters = Waiters()
+        self._apublished = 0
         self._depth = 0  # of `with` blocks
         self._pid = os.getpid()
         self._open()
@@ -283,17 +285,22 @@ class Bus:
     ) -> None:
         """publish() for asyncio: waits for room for up to the setting publish_wait, while the event loop runs.
 
-        Concurrent calls with the same type and flags publish in the order in which they started.
+        Concurrent calls with the same type and flags publish in the order in which they started. Now and then a call
+        lets other tasks run after it has published, so a cancelled call may have published its event.
         """
         event = _event(self._handle, event, data, delay, cause)
         tie_to_input(event)
         bits = int(flags or 0) | Flag.NO_WAIT.value | (Flag.FOLLOW_UP.value if in_job() else 0)
         handle, seconds = event.handle, self._handle.publish_wait
         with self._trace_publish(event) if self._trace_publish else contextlib.nullcontext():
-            if not seconds:
-                return self._publish(handle, bits)
-            type = lib.evbus_event_type(handle)
-            await self._waiters.when_room(seconds, type, bits, lambda: self._publish(handle, bits))
+            if seconds:
+                type = lib.evbus_event_type(handle)
+                await self._waiters.when_room(seconds, type, bits, lambda: self._publish(handle, bits))
+            else:
+                self._publish(handle, bits)
+        self._apublished += 1
+        if self._apublished % BATCH == 0 and running_loop():
+            await asyncio.sleep(0)
 
     def publish_report(
         self,

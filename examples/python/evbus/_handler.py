@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Tuple
 
 from ._answer import this_thread
+from ._calls import Call
 from ._connections import Connections
 from ._event import Event
 from ._inputs import enter_event
@@ -19,6 +20,7 @@ from ._isolation import Eraser, local_eraser
 from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
 from ._options import SHARED, Options, log, option_string, refuse_resumable
 from ._queue import BATCH
+from ._servers import stores
 from ._subscription import Subscription
 
 Trace = Callable[[Event], ContextManager[object]]
@@ -104,6 +106,7 @@ class Handler(Subscription):
             self._connections.release(values, succeeded=result != FAILED)
 
     def _call_function(self, event: Event) -> int:
+        call = Call(event) if stores else None
         try:
             if self.spec.trace is None:
                 result = self.spec.function(event)
@@ -119,6 +122,9 @@ class Handler(Subscription):
             if isinstance(problem, KeyboardInterrupt) and threading.current_thread() is threading.main_thread():
                 interrupts.append(problem)
             return outcome
+        finally:
+            if call:
+                call.end()
         return LATER if self._manual else HANDLED
 
     def _follow(self, event: Event, result: object) -> int:

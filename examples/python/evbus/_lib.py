@@ -118,6 +118,7 @@ class BusHandle(Handle):
     inherits = False  # the setting correlation.inherit
     keeps_thread_locals = False
     server: Optional[str] = None  # the address of its Redis, unless that is memory://
+    path = ""  # the setting redis.path, which has the URL of a memory:// store
     handlers: Set[Any]  # the subscriptions that may still call a handler
     pool: Any = None  # the threads that plain handlers share
     password_source: object = None  # the library may call it until the bus is freed

@@ -9,11 +9,11 @@ memory = _declare(
     SimpleNamespace(),
     lib,
     {
-        "evbus_memory_advance": (c_int, c_int64),
+        "evbus_memory_clear": (c_int, String),
         "evbus_memory_delay": (c_int, String, c_int64),
         "evbus_memory_lose_answers": (c_int, String, c_int),
-        "evbus_memory_reset": (c_int, String),
         "evbus_memory_set": (c_int, String, c_int),
+        "evbus_memory_step": (c_int64, c_int64),
         "evbus_memory_watch": (c_int, c_void_p, c_int),
     },
 )

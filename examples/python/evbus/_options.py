@@ -115,7 +115,7 @@ class Settings:
         if server and _servers.stores:
             _servers.warn(server)  # first, so that nothing connects if warnings are errors
         bus: BusHandle = lib.evbus_open(self._config)
-        bus.server = server
+        bus.server, bus.path = server, self.get("redis.path")
         bus.pid = os.getpid()
         bus.close_timeout = seconds(self.get("close.timeout"))
         bus.publish_wait = seconds(self.get("publish.wait"))

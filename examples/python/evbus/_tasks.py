@@ -12,6 +12,7 @@ import traceback
 from contextlib import nullcontext
 from typing import List, Optional
 
+from ._calls import Call
 from ._event import Event
 from ._handler import Handler, Spec, refuse_unfinished
 from ._inputs import enter_event
@@ -20,6 +21,7 @@ from ._lib import BusHandle, Code, error, lib
 from ._memory import memory
 from ._options import Settings, concurrency, option_string, seconds
 from ._queue import BATCH, Batch, Queue
+from ._servers import stores
 from ._subscription import was_cancelled
 
 
@@ -223,7 +225,6 @@ class _Run:
 
     async def _call_each(self, batch: Batch) -> None:
         handler = self._handler
-        call = self._call_with_timeout if self._timeout else self._call
         for event in batch.events(self._bus):
             if handler._cancelled or self.finished.done():
                 break
@@ -232,8 +233,9 @@ class _Run:
             if handler._is_tracked:
                 event._in_handler = True
                 context.run(enter_event, event, handler._has_inputs, handler._in_group)
+            call = Call(event, self.loop) if stores else None
             try:
-                await await_in(context, call(event))
+                await await_in(context, self._call_with_timeout(event, call) if self._timeout else self._call(event))
                 if handler._manual:
                     batch.detach(event)
             except asyncio.CancelledError as problem:
@@ -245,6 +247,8 @@ class _Run:
                     raise
                 context.run(handler._fail, event, problem)
             finally:
+                if call:
+                    call.end()
                 if handler._is_tracked:
                     event._in_handler = False
                     event._completed |= not handler._manual
@@ -260,14 +264,18 @@ class _Run:
                     return refuse_unfinished(result)
                 result = await result
 
-    async def _call_with_timeout(self, event: Event) -> None:
+    async def _call_with_timeout(self, event: Event, call: Optional[Call]) -> None:
         task, expired = asyncio.current_task(), False
 
         def expire() -> None:
             nonlocal expired
-            expired = task is not None and not event._completed and task.cancel()
+            if task is not None and not (event._completed or timer.cancelled()):
+                timer.cancel()
+                expired = task.cancel()
 
         timer = self.loop.call_later(self._timeout, expire)
+        if call:
+            call.set_timeout(self._timeout, expire)
         try:
             await self._call(event)
         except asyncio.CancelledError as problem:

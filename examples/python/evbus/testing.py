@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import time
 import uuid
 from contextlib import contextmanager
 from datetime import timedelta
 from typing import Iterator, Optional, Union
 
-from . import _closing, _servers
+from . import _calls, _closing, _servers
 from ._answer import this_thread
 from ._lib import Code, error
 from ._memory import memory
@@ -24,6 +25,22 @@ _SERVES, _AWAY, _SILENT = range(3)
 
 def _milliseconds(duration: Seconds) -> int:
     return round((duration if isinstance(duration, timedelta) else timedelta(seconds=duration)).total_seconds() * 1000)
+
+
+def _step(milliseconds: int) -> int:
+    """Advance by a part of that time, and return the rest. Ctrl-C and cancellation take effect between the parts."""
+    if this_thread.handles:
+        raise error(Code.EDEADLK, "a handler cannot call advance() or idle(), which wait for handlers")
+    calls, ended = list(_calls.running), _calls.ended_early
+    left: int = memory.evbus_memory_step(milliseconds)
+    for call in calls:
+        call.advance((milliseconds - left) / 1000)
+    _calls.await_completed()
+    while not left and ended != _calls.ended_early:  # such a call may have published
+        ended = _calls.ended_early
+        memory.evbus_memory_step(0)
+        _calls.await_completed()
+    return left
 
 
 class Store:
@@ -42,21 +59,24 @@ class Store:
     def advance(self, seconds: Seconds) -> None:
         """Advance the time of all stores and buses of the process, and wait for the handlers that become due.
 
-        Python's own clocks do not change. Raises Timeout if handlers stay busy for ten seconds.
+        Python's own clocks do not change. Raises Timeout if a handler stays busy for ten seconds, unless its
+        job times out within `seconds`.
         """
-        if this_thread.handles:
-            raise error(Code.EDEADLK, "a handler cannot call advance() or idle(), which wait for handlers")
         if running_loop():
             raise error(Code.EDEADLK, "this would block the event loop: await aadvance() or aidle() instead")
-        memory.evbus_memory_advance(_milliseconds(seconds))
+        left = _step(_milliseconds(seconds))
+        while left:
+            left = _step(left)
 
     def idle(self) -> None:
-        """Wait until all due events are delivered and their handlers have returned."""
+        """Wait until the buses have reconnected, all due events are delivered and their handlers have returned."""
         self.advance(0)
 
     async def aadvance(self, seconds: Seconds) -> None:
         """advance() for asyncio. Coroutine handlers run meanwhile."""
-        await asyncio.to_thread(self.advance, seconds)
+        left = await asyncio.to_thread(_step, _milliseconds(seconds))
+        while left:
+            left = await asyncio.to_thread(_step, left)
 
     async def aidle(self) -> None:
         """idle() for asyncio."""
@@ -79,10 +99,27 @@ class Store:
         """Run the next `count` commands that publish, but disconnect instead of replying."""
         memory.evbus_memory_lose_answers(self.url, count)
 
+    def clear(self) -> None:
+        """Empty the store and end its faults. Open buses discard their pending events and stay subscribed.
+
+        Handlers that are running get a second to return, and what they publish meanwhile is discarded too.
+        """
+        was_busy, deadline = self._is_busy(), time.monotonic() + _calls.CLEANUP
+        memory.evbus_memory_clear(self.url)
+        if was_busy or self._is_busy():
+            while self._is_busy() and time.monotonic() < deadline:
+                time.sleep(0.001)
+            memory.evbus_memory_clear(self.url)
+
+    def _is_busy(self) -> bool:
+        loop = running_loop()  # its handlers cannot run during the wait
+        handlers = [one for bus in _closing.open_buses() if bus.path == self.url for one in list(bus.handlers)]
+        return any(one.is_busy() for one in handlers if loop is None or getattr(one, "loop", None) is not loop)
+
     def close(self) -> None:
-        """Free the store and its data. Close its buses first."""
+        """clear() it for the last time. The store is freed unless a bus still uses it."""
         _servers.stores.discard(self)
-        memory.evbus_memory_reset(self.url)
+        self.clear()
 
     def __enter__(self) -> Store:
         return self

@@ -2,7 +2,9 @@
 
 import asyncio
 import os
+import signal
 import tempfile
+import threading
 import time
 import unittest
 import warnings
@@ -86,6 +88,80 @@ class Controls(unittest.TestCase):
         self.store.delay(60)
         self.store.advance(15)
         self.assertEqual(self.bus.mode(), "degraded")
+
+    def test_a_bus_outlives_a_clear_without_its_events(self) -> None:
+        started = threading.Event()
+
+        def forward(event: evbus.Event) -> None:
+            started.set()
+            time.sleep(0.03)
+            self.bus.publish("job", event.data, delay=5)
+
+        self.bus.subscribe("task", forward)
+        self.bus.subscribe("job", lambda event: self.seen.append(event.data), group="g")
+        self.bus.publish("task", "old")
+        started.wait()
+        with mock.patch("evbus._calls.CLEANUP", 60):
+            self.store.clear()
+        self.bus.publish("job", "new")
+        self.store.advance(60)
+        self.assertEqual(self.seen, ["new"])
+
+    def test_idle_waits_for_handlers_that_acknowledged_early(self) -> None:
+        def first(event: evbus.Event) -> None:
+            event.ack()
+            time.sleep(0.1)
+            self.bus.publish("second", 1)
+
+        async def second(event: evbus.Event) -> None:
+            event.ack()
+            await asyncio.sleep(0.1)
+            self.seen.append(event.data)
+
+        async def main() -> None:
+            self.bus.subscribe("first", first, group="g")
+            self.bus.subscribe("second", second, group="g")
+            self.bus.publish("first", 1)
+            await self.store.aidle()
+            self.assertEqual(self.seen, [1])
+
+        asyncio.run(main())
+
+    def test_advance_cancels_a_blocked_coroutine_at_its_timeout(self) -> None:
+        async def fetch(job: evbus.Event) -> None:
+            self.seen.append(job.attempt)
+            if job.attempt == 1:
+                await asyncio.Event().wait()
+
+        async def main() -> None:
+            self.bus.subscribe("job", fetch, group="g", timeout="10m")
+            self.bus.publish("job", 1)
+            with self.assertLogs("evbus", "ERROR"):
+                await self.store.aadvance(700)
+
+        asyncio.run(main())
+        self.assertEqual(self.seen, [1, 2])
+
+    def test_ctrl_c_interrupts_advance(self) -> None:
+        def poll(event: evbus.Event) -> None:
+            self.seen.append(event.type)
+            if len(self.seen) == 3:
+                os.kill(os.getpid(), signal.SIGINT)
+
+        self.addCleanup(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+        self.bus.subscribe("task", poll, poll="1s", when="always")
+        self.assertRaises(KeyboardInterrupt, self.store.advance, timedelta(days=3650))
+
+    def test_apublish_in_a_loop_lets_other_tasks_run(self) -> None:
+        async def main(wait: str) -> None:
+            async with evbus.Bus("", publish_wait=wait) as bus:
+                other = asyncio.create_task(asyncio.sleep(0))
+                for _ in range(1000):
+                    await bus.apublish("task")
+                self.assertTrue(other.done())
+
+        for wait in ("0ms", "1s"):
+            asyncio.run(main(wait))
 
     def test_bad_arguments(self) -> None:
         self.assertRaisesRegex(evbus.Error, "memory://NAME", Store, "shop")
