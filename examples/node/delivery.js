@@ -7,13 +7,18 @@ const { C, check, ENOENT, EvbusError } = require('./native.js');
 const { sendEvent } = require('./outgoing.js');
 const { BATCH } = require('./queue.js');
 
+const SLACK_MS = 10; // by which the library's timeout may precede a delivery's
+
 /** One event in flight. It does not refer to its Event, so that a forgotten one can be collected. */
 class Delivery {
   #deliveries;
   #deadline;
   /** @type {InstanceType<typeof Cancellation> | undefined} */
   #cancellation;
+  /** @type {string | undefined} */
+  #fence;
   #isCompleted = false;
+  isCompletedByProgram = false;
   /** Among those in flight. */
   index = 0;
   isStarted = false;
@@ -41,16 +46,34 @@ class Delivery {
   signal(fence) {
     if (this.#cancellation) return this.#cancellation.signal;
     this.#cancellation = new Cancellation();
-    const { timeout, isDeposed } = this.#deliveries;
-    if (this.handle !== null && !this.#isCompleted)
-      this.#cancellation.watch({
-        timeout,
-        deadline: this.#deadline,
-        isDeposed: isDeposed && (() => isDeposed(Number(fence))),
-        // The library's own timer may be late, and a handler that gives up must not count as successful.
-        onTimeout: (reason) => C.evbus_event_fail(this.handle, -1, reason),
-      });
+    this.#fence = fence;
+    this.#watch();
     return this.#cancellation.signal;
+  }
+
+  #watch() {
+    const { timeout, isDeposed } = this.#deliveries;
+    if (this.handle === null || this.#isCompleted) return;
+    this.#cancellation?.watch({
+      timeout,
+      deadline: this.#deadline,
+      isDeposed: isDeposed && (() => isDeposed(Number(this.#fence))),
+      // The library's own timer may be late, and a handler that gives up must not count as successful.
+      onTimeout: (reason) => C.evbus_event_fail(this.handle, -1, reason),
+    });
+  }
+
+  /**
+   * Counts simulated time towards its timeout. True: that has aborted its signal.
+   * @param {number} ms
+   */
+  advance(ms) {
+    this.#deadline -= ms;
+    if (!this.#cancellation || this.#cancellation.signal.aborted) return false;
+    if (this.#deadline < performance.now() + SLACK_MS) this.#deadline = 0;
+    this.#cancellation.stopWatching();
+    this.#watch();
+    return this.#cancellation.signal.aborted;
   }
 
   /** Why its signal was aborted, if it was. @returns {any} */
@@ -95,6 +118,7 @@ class Delivery {
     try {
       check(call(this.#live(), ...parameters));
       this.markCompleted();
+      this.isCompletedByProgram = true;
     } finally {
       if (this.#deliveries.isManual) this.#deliveries.finish(this);
     }

@@ -69,6 +69,11 @@ export interface PublishOptions extends EventFields {
   due?: Date | number | undefined;
 }
 
+export interface WaitingOptions extends PublishOptions {
+  /** Ends the wait for room: the promise is rejected with the signal's reason, and the event is not published. */
+  signal?: AbortSignal | undefined;
+}
+
 export interface ConfirmOptions extends PublishOptions {
   /** Ends the wait: the promise is rejected with the signal's reason. The event is published nevertheless. */
   signal?: AbortSignal | undefined;
@@ -446,9 +451,9 @@ export class Bus<Events extends Untyped = Untyped> {
    */
   publishWaiting<Type extends TypeIn<Events>>(
     type: Type,
-    ...rest: Sent<Events, Type, PublishOptions>
+    ...rest: Sent<Events, Type, WaitingOptions>
   ): Promise<void>;
-  publishWaiting(event: Event, options?: DeliveryOptions): Promise<void>;
+  publishWaiting(event: Event, options?: Omit<WaitingOptions, keyof EventFields>): Promise<void>;
 
   /**
    * Publishes an event and waits until Redis has it. Fulfilled with the number of connections and groups that got it, or
@@ -585,7 +590,7 @@ export class TestStore {
   readonly url: string;
   /** Advances the time of all stores and buses of the process, and waits for the handlers that become due. */
   advance(ms: number): Promise<void>;
-  /** Waits until all due events are delivered and their handlers have ended. */
+  /** Waits until the buses have reconnected, all due events are delivered and their handlers have ended. */
   idle(): Promise<void>;
   /** Until restore(), connections fail, or with `silent` get no replies. The data stays. */
   outage(options?: { silent?: boolean }): void;
@@ -594,7 +599,12 @@ export class TestStore {
   delay(ms: number): void;
   /** Runs the next `count` commands that publish, but disconnects instead of replying. */
   loseAnswers(count: number): void;
-  /** Frees the store and its data. Close its buses first. */
+  /**
+   * Empties the store and ends its faults. Open buses discard their pending events and stay subscribed. Handlers that
+   * are running get a second to end, and what they publish meanwhile is discarded too.
+   */
+  clear(): Promise<void>;
+  /** Like clear(), without waiting for handlers. The store is freed unless a bus still uses it. */
   close(): void;
 }
 

@@ -157,21 +157,26 @@ class Bus {
 
   /** @param {Parameters<typeof toParts>} parts */
   publish(...parts) {
-    this.#publish(parts, (_, attempt) => attempt());
+    this.#publish(toParts(...parts), (_, attempt) => attempt());
   }
 
   /** @param {Parameters<typeof toParts>} parts */
   async publishWaiting(...parts) {
-    await this.#publish(parts, (call, attempt) => this.#waiters.whenRoom(call, attempt));
+    const [type, data, all] = toParts(...parts);
+    const { signal, ...options } = /** @type {import('./evbus.js').WaitingOptions} */ (all);
+    checkSignal(signal);
+    signal?.throwIfAborted();
+    await this.#publish([type, data, options], (call, attempt) =>
+      this.#waiters.whenRoom({ ...call, signal }, attempt),
+    );
   }
 
   /**
    * @template T
-   * @param {Parameters<typeof toParts>} parts
+   * @param {ReturnType<typeof toParts>} parts
    * @param {(call: { event: bigint, type: string, flags: number }, attempt: () => void) => T} run
    */
-  #publish(parts, run) {
-    const [type, data, options] = toParts(...parts);
+  #publish([type, data, options], run) {
     const { flags, fields } = splitFlags(options);
     const input = currentInput();
     const cause = deliveryOf(fields.cause);

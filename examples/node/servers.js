@@ -1,4 +1,4 @@
-// servers.js - warns if a bus uses a real server while a test uses a TestStore.
+// servers.js - what is tracked while a test uses a TestStore: buses on a real server, and handler calls.
 'use strict';
 
 /** The open buses that use a real server, with its address. @type {Map<object, string>} */
@@ -6,6 +6,12 @@ const realBuses = new Map();
 
 /** The open instances of TestStore. @type {Set<object>} */
 const stores = new Set();
+
+/**
+ * The handler calls that began while a store was open, and how many have ended after completing their event.
+ * @type {{ running: Set<InstanceType<typeof import('./delivery.js').Delivery>>, endedEarly: number }}
+ */
+const calls = { running: new Set(), endedEarly: 0 };
 
 /**
  * The address of the server, without credentials. Undefined: the bus uses memory://, or no Redis.
@@ -37,4 +43,4 @@ function addStore(store) {
   new Set(realBuses.values()).forEach(warn);
 }
 
-module.exports = { addStore, checkOpening, realBuses, realServer, stores };
+module.exports = { addStore, calls, checkOpening, realBuses, realServer, stores };

@@ -13,6 +13,7 @@ const { readOptions } = require('./options.js');
 const { causeIds } = require('./outgoing.js');
 const { subscriptions } = require('./owned.js');
 const { Queue, taken } = require('./queue.js');
+const { calls, stores } = require('./servers.js');
 const { watch } = require('./testing.js');
 
 /** @typedef {import('./evbus.js').Subscription} Api */
@@ -285,6 +286,7 @@ class Subscription {
   #call(handler, event, delivery) {
     delivery.isStarted = delivery.isInHandler = true;
     this.#running++;
+    if (stores.size > 0) calls.running.add(delivery);
     try {
       if (this.#host.inherits) delivery.ids = causeIds(event);
       const isTracked = this.#options.isReliable || this.#host.inherits;
@@ -341,6 +343,7 @@ class Subscription {
   /** @param {Delivery} delivery */
   #endCall(delivery) {
     delivery.isInHandler = false;
+    if (calls.running.delete(delivery) && delivery.isCompletedByProgram) calls.endedEarly++;
     this.#running--;
     this.#wake();
     this.#freeIfIdle();

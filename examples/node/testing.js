@@ -1,21 +1,62 @@
 // testing.js - tests without a Redis server, with simulated outages and time. See evbus_memory(3).
 'use strict';
 const { randomUUID } = require('node:crypto');
+const { performance } = require('node:perf_hooks');
+const { setTimeout: sleep } = require('node:timers/promises');
 const { promisify } = require('node:util');
 const { library } = require('./library.js');
-const { check, EvbusError, text, toMs } = require('./native.js');
-const { addStore, stores } = require('./servers.js');
+const { check, ETIMEDOUT, EvbusError, text, toMs } = require('./native.js');
+const { addStore, calls, stores } = require('./servers.js');
 
 /** @typedef {import('./evbus.js').TestStore} Api */
 
 const [SERVES, AWAY, SILENT] = [0, 1, 2];
 
-const advance = promisify(library.func('int evbus_memory_advance(int64_t ms)').async);
+const PATIENCE_MS = 10_000; // for a handler, as in the library
+const CLEANUP_MS = 1000; // for one whose work has been cancelled
+
+const clear = library.func('int evbus_memory_clear(const char *url)');
 const delay = library.func('int evbus_memory_delay(const char *url, int64_t ms)');
 const loseAnswers = library.func('int evbus_memory_lose_answers(const char *url, int count)');
-const reset = library.func('int evbus_memory_reset(const char *url)');
 const setState = library.func('int evbus_memory_set(const char *url, int state)');
+const step = promisify(library.func('int64_t evbus_memory_step(int64_t ms)').async);
 const watch = library.func('int evbus_memory_watch(void *sub, int on)');
+
+/** @param {number} code */
+function busyError(code) {
+  return new EvbusError(code, 'handlers are still busy after 10 seconds: does one wait for the test?');
+}
+
+/**
+ * Waits until no running handler call is selected. False: the time is up.
+ * @param {(call: InstanceType<typeof import('./delivery.js').Delivery>) => boolean} selects
+ * @param {number} ms
+ */
+async function awaitCalls(selects, ms) {
+  const deadline = performance.now() + ms;
+  while ([...calls.running].some(selects)) {
+    if (performance.now() > deadline) return false;
+    await sleep(1);
+    await sleep(1); // the result of a call reaches the library in a later iteration
+  }
+  return true;
+}
+
+/**
+ * Advances by a part of that time, and returns the rest. The library knows neither a handler that has completed its
+ * event, nor the timer that aborts a signal.
+ * @param {number} ms
+ */
+async function advancePart(ms) {
+  const before = [...calls.running];
+  // On another thread, so that handlers can run. The library's message stays on that thread.
+  const left = Number(await step(ms));
+  if (left < 0) throw busyError(left);
+  const aborted = before.filter((call) => call.advance(ms - left));
+  await awaitCalls((call) => aborted.includes(call), CLEANUP_MS);
+  if (!(await awaitCalls((call) => call.isCompletedByProgram, PATIENCE_MS))) throw busyError(ETIMEDOUT);
+  return left;
+}
 
 /** @implements {Api} */
 class TestStore {
@@ -28,10 +69,12 @@ class TestStore {
   /** @type {Api['advance']} */
   async advance(ms) {
     if (ms < 0) throw new RangeError('the time must not be negative');
-    // On another thread, so that handlers can run. The library's message stays on that thread.
-    const code = Number(await advance(toMs('the time', ms)));
-    if (code < 0)
-      throw new EvbusError(code, 'handlers are still busy after 10 seconds: does one wait for the test?');
+    let left = toMs('the time', ms);
+    let ended;
+    do {
+      ended = calls.endedEarly;
+      left = await advancePart(left);
+    } while (left > 0 || ended !== calls.endedEarly); // such a handler may have published
   }
 
   idle() {
@@ -57,9 +100,16 @@ class TestStore {
     check(loseAnswers(this.url, count));
   }
 
+  async clear() {
+    check(clear(this.url));
+    if (calls.running.size === 0) return;
+    await awaitCalls(() => true, CLEANUP_MS);
+    check(clear(this.url));
+  }
+
   close() {
     stores.delete(this);
-    check(reset(this.url));
+    check(clear(this.url));
   }
 }
 

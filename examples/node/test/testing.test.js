@@ -58,3 +58,43 @@ test('bad arguments are refused', async (t) => {
   assert.throws(() => new TestStore('shop'), { code: 'EVBUS_EINVAL' });
   for (const ms of [-1, '1h', undefined]) await assert.rejects(store.advance(ms), RangeError);
 });
+
+test('a bus outlives clear() without its events', async (t) => {
+  const { store, bus, seen } = open(t);
+  bus.on('job', ({ data }) => seen.push(data), { group: 'g' });
+  await store.idle();
+  bus.publish('job', 'scheduled', { delay: 60_000 });
+  store.outage();
+  bus.publish('job', 'unsent');
+  await store.clear();
+  seen.length = 0;
+  bus.publish('job', 'new');
+  await store.advance(86_400_000);
+  assert.deepEqual(seen, ['new']);
+});
+
+test('idle() waits for a handler that has acknowledged early', async (t) => {
+  const { store, bus, seen } = open(t);
+  async function forward(event) {
+    event.ack();
+    await setTimeout(100);
+    bus.publish('second', 1);
+  }
+  bus.on('first', forward, { group: 'g', ack: 'manual' });
+  bus.on('second', ({ data }) => seen.push(data), { group: 'g' });
+  bus.publish('first');
+  await store.idle();
+  assert.deepEqual(seen, [1]);
+});
+
+test('advance() aborts a blocked handler at its timeout', async (t) => {
+  const { store, bus, seen } = open(t);
+  async function fetch({ attempt, signal }) {
+    seen.push(attempt);
+    if (attempt === 1) await setTimeout(3_600_000, undefined, { signal });
+  }
+  bus.on('job', fetch, { group: 'g', timeout: 600_000 });
+  bus.publish('job');
+  await store.advance(700_000);
+  assert.deepEqual(seen, [1, 2]);
+});

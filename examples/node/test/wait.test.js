@@ -35,6 +35,21 @@ test('publish() throws instead of blocking the loop', async () => {
   await bus.close();
 });
 
+test('a signal ends the wait of publishWaiting(), which then does not publish', async () => {
+  const bus = new Bus({ 'publish.wait': '10m' });
+  /** @type {unknown[]} */
+  const seen = [];
+  bus.on('row', ({ data }) => void seen.push(data), { size: 1 });
+  const controller = new AbortController();
+  const { signal } = controller;
+  const [first, ...waiting] = [1, 2, 3].map((number) => bus.publishWaiting('row', number, { signal }));
+  controller.abort(new Error('enough'));
+  await Promise.all([first, ...waiting.map((call) => assert.rejects(call, /enough/))]);
+  await assert.rejects(bus.publishWaiting('other', 4, { signal }), /enough/);
+  await bus.close();
+  assert.deepEqual(seen, [1]);
+});
+
 test('publishWaiting() is rejected when the time is up', async () => {
   const bus = new Bus({ 'publish.wait': '50ms' });
   const { promise, resolve } = gate();
