@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"evbus/internal/calls"
 )
 
 // Handle calls the handler with each event whose type matches the pattern (see Subscribe) until ctx ends or
@@ -162,6 +164,19 @@ func (c *consumer) runConcurrently() {
 
 var errGoexit = errors.New("the handler has ended its goroutine")
 
+// track makes a handler call known to the stores of evbustest.
+func track(h *handle) *calls.Call {
+	timeout := h.timeout
+	return calls.Begin(&calls.Call{
+		IsCompleted: func() bool {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			return h.isComplete
+		},
+		Advance: func(d time.Duration) bool { return timeout != nil && timeout.advance(d) },
+	})
+}
+
 // call calls the handler, and completes the event unless the handler succeeds.
 func (c *consumer) call(event *Event) {
 	if c.isPlain {
@@ -183,6 +198,9 @@ func (c *consumer) call(event *Event) {
 		timeout := newTimeoutContext(ctx, c.timeout)
 		defer timeout.end()
 		ctx, event.handle.timeout = timeout, timeout
+	}
+	if calls.Stores.Load() > 0 {
+		defer track(event.handle).End()
 	}
 	var traced func(error)
 	defer func() {

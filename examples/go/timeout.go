@@ -12,14 +12,14 @@ import (
 // that its deadline can be lifted: the timeout does not apply to a job that is already completed.
 type timeoutContext struct {
 	// fixed after init
-	parent   context.Context
-	inner    context.Context
-	cancel   context.CancelFunc
-	deadline time.Time
+	parent context.Context
+	inner  context.Context
+	cancel context.CancelFunc
 
-	mu      sync.Mutex
-	timer   *time.Timer     // nil: only the parent's deadline applies
-	expired context.Context // set if the timeout has ended it
+	mu       sync.Mutex
+	deadline time.Time
+	timer    *time.Timer     // nil: only the parent's deadline applies
+	expired  context.Context // set if the timeout has ended it
 }
 
 func newTimeoutContext(parent context.Context, timeout time.Duration) *timeoutContext {
@@ -43,6 +43,22 @@ func (c *timeoutContext) expire() {
 	defer release()
 	c.expired = expired
 	c.cancel()
+}
+
+// advance counts simulated time towards the deadline, and reports whether that has ended the context.
+func (c *timeoutContext) advance(d time.Duration) bool {
+	const slack = 10 * time.Millisecond // by which the library's timeout may precede this one
+	c.mu.Lock()
+	c.deadline = c.deadline.Add(-d)
+	isDue := c.timer != nil && c.inner.Err() == nil && time.Until(c.deadline) < slack
+	if isDue {
+		c.deadline = c.deadline.Add(-slack)
+	}
+	c.mu.Unlock()
+	if isDue {
+		c.expire()
+	}
+	return isDue
 }
 
 // lift removes the deadline, unless it has passed.

@@ -13,6 +13,13 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"evbus/internal/calls"
+)
+
+const (
+	patience = 10 * time.Second // for a handler, as in the library
+	cleanup  = time.Second      // for one whose context has ended
 )
 
 // Store is an in-process store. Call its methods from the test's goroutine: an error fails the test.
@@ -30,7 +37,11 @@ func NewStore(t testing.TB) *Store {
 	s := &Store{URL: fmt.Sprintf("memory://evbustest-%d", stores.Add(1)), t: t}
 	t.Setenv("EVBUS_REDIS_URL", s.URL)
 	s.Restore()
-	t.Cleanup(func() { s.call(func(url *C.char) C.int { return C.evbus_memory_reset(url) }) })
+	calls.Stores.Add(1)
+	t.Cleanup(func() {
+		calls.Stores.Add(-1)
+		s.call(func(url *C.char) C.int { return C.evbus_memory_clear(url) })
+	})
 	return s
 }
 
@@ -38,10 +49,50 @@ func NewStore(t testing.TB) *Store {
 // wait for the readers of channels, and does not change Go's own clock.
 func (s *Store) Advance(d time.Duration) {
 	s.t.Helper()
-	s.call(func(*C.char) C.int { return C.evbus_memory_advance(C.int64_t(d.Milliseconds())) })
+	for left, more := d.Milliseconds(), true; more; {
+		ended := calls.EndedEarly.Load()
+		left = s.advancePart(left)
+		more = left > 0 || ended != calls.EndedEarly.Load() // such a handler may have published
+	}
 }
 
-// Idle waits until all due events are delivered and their handlers have returned.
+// advancePart advances by a part of that time, and returns the rest.
+func (s *Store) advancePart(ms int64) (left int64) {
+	s.t.Helper()
+	before := calls.Running()
+	s.call(func(*C.char) C.int {
+		if left = int64(C.evbus_memory_step(C.int64_t(ms))); left < 0 {
+			return C.int(left)
+		}
+		return 0
+	})
+	for _, call := range before {
+		if call.Advance(time.Duration(ms-left) * time.Millisecond) {
+			call.Wait(cleanup)
+			time.Sleep(10 * time.Millisecond) // its consumer frees the slot after the call
+		}
+	}
+	for _, call := range calls.Running() {
+		if call.IsCompleted() && !call.Wait(patience) {
+			s.t.Fatal("a handler has not returned for ", patience, ": does it wait for the test?")
+		}
+	}
+	return left
+}
+
+// Clear empties the store and ends its faults, for subtests that share a bus. Open buses discard their pending events
+// and stay subscribed. A running handler gets a second to return, and what it publishes meanwhile is discarded too.
+func (s *Store) Clear() {
+	s.t.Helper()
+	empty := func(url *C.char) C.int { return C.evbus_memory_clear(url) }
+	s.call(empty)
+	for _, call := range calls.Running() {
+		call.Wait(cleanup)
+	}
+	s.call(empty)
+}
+
+// Idle waits until the buses have reconnected, all due events are delivered and their handlers have returned.
 func (s *Store) Idle() {
 	s.t.Helper()
 	s.Advance(0)

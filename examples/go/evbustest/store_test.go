@@ -3,6 +3,7 @@ package evbustest_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -66,5 +67,32 @@ func TestJobsSurviveFaults(t *testing.T) {
 				t.Fatalf("%d handled", handled)
 			}
 		})
+	}
+}
+
+func TestBusOutlivesClearAndBlockedHandler(t *testing.T) {
+	store := evbustest.NewStore(t)
+	bus, err := evbus.Open(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bus.Close()
+	var done atomic.Int32
+	_ = bus.Handle(context.Background(), "job", func(ctx context.Context, job *evbus.Event) error {
+		if job.Attempt == 1 {
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		_ = job.Ack()
+		time.Sleep(100 * time.Millisecond)
+		done.Add(1)
+		return nil
+	}, evbus.Group("g"), evbus.Timeout(10*time.Minute))
+	_ = bus.PublishEvent(&evbus.Event{Type: "job", Delay: time.Minute}, 0)
+	store.Idle()
+	store.Clear()
+	_ = bus.PublishEvent(&evbus.Event{Type: "job"}, 0)
+	if store.Advance(30 * 24 * time.Hour); done.Load() != 1 {
+		t.Fatalf("%d jobs are done", done.Load())
 	}
 }
