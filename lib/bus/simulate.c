@@ -1,5 +1,5 @@
 /*
- * simulate.c - the functions of evbus_test.h that concern both stores and buses. On a test's thread.
+ * simulate.c - the functions of evbus_test.h for both stores and buses. On a test's thread.
  *
  * Time moves from timer to timer. If only heartbeats and renewals are due for a while, the buses
  * first renew their leases and groups for that much longer, and the clocks then skip it in one

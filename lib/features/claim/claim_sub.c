@@ -687,7 +687,8 @@ void evb_claim_sub_detach(evbus_sub *sub)
 
 void evb_claim_sub_clear(struct evb_node *node)
 {
-    struct evb_claim_sub *claims = evb_container(node, struct evb_claim_sub, node);
-    let_waiting_go(claims);
-    let_go(claims, &claims->fresh);
+    struct evb_claim_sub *claims = sub_of(node);
+    abandon(claims);
+    evb_claim_withdraw(claims);
+    claims->returned_count = 0;
 }

@@ -15,7 +15,7 @@ void evb_claim_sub_detach(evbus_sub *sub);
 
 /* Loop only. `node` is in the bus's list, which holds a reference to the subscription. */
 void evb_claim_sub_look(struct evb_node *node);  /* does what is due; may free the subscription */
-void evb_claim_sub_clear(struct evb_node *node); /* discards the events that wait for a claim */
+void evb_claim_sub_clear(struct evb_node *node); /* discards its events; no reply is pending */
 bool evb_claim_sub_busy(const struct evb_node *node, enum evb_close_phase phase);
 
 #endif

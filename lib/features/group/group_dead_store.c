@@ -343,6 +343,11 @@ static bool close_stores(struct evbus *bus, enum evb_close_phase phase)
     return true;
 }
 
+static void clear_stores(struct evbus *bus)
+{
+    close_stores(bus, EVB_CLOSE_DROP);
+}
+
 static void free_stores(struct evbus *bus)
 {
     evb_timer_fini(&stores_of(bus)->pause);
@@ -353,4 +358,5 @@ const struct evb_feature evb_feature_dead = {.state = sizeof(struct stores),
                                              .free = free_stores,
                                              .link_up = on_link_up,
                                              .heartbeat = on_heartbeat,
-                                             .close = close_stores};
+                                             .close = close_stores,
+                                             .clear = clear_stores};

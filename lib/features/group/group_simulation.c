@@ -9,7 +9,7 @@ static struct evb_groups *groups_of(const struct evbus *bus)
     return evb_group_part_of(bus->partition)->groups;
 }
 
-/* A job at another member may need a takeover. One that awaits a retry has its time in `due_at_ms`. */
+/* A job at another member may need a takeover. The time of a retry is in `due_at_ms`. */
 static bool is_idle(const struct evb_group *group)
 {
     if (evb_list_empty(&group->members) || !evb_group_stands(group) || !evb_group_is_empty(group))

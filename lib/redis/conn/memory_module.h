@@ -24,7 +24,7 @@ struct evb_memory_module {
     int (*connect)(const struct evb_memory_host *host, const char *url); /* a connected socket */
     int (*inject)(const struct evb_memory_host *host, const char *url, enum evb_memory_fault fault,
                   int64_t value);
-    /* One step of the clocks. Returns the ms until the next timer when all are idle, or EVBUS_E*. */
+    /* Moves the clocks. When all are idle, returns the ms to the next timer, or EVBUS_E*. */
     int (*step)(const struct evb_memory_host *host, int64_t ms);
     bool (*has_fault)(const char *url, enum evb_memory_fault fault);
     void (*reset)(const char *url);

@@ -3,6 +3,7 @@
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <evbus_test.h>
+#include <netinet/in.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -168,6 +169,24 @@ START_TEST(production_settings_have_no_effect)
     bus_publish(other, "order.paid", "{}");
     ck_assert_msg(evbus_flush(other, 30000) == 0, "%s", evbus_last_error());
     bus_end(other);
+}
+END_TEST
+
+START_TEST(occupied_http_address_is_only_a_warning)
+{
+    struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    char text[32];
+    int fd = socket(AF_INET, SOCK_STREAM, 0);
+    ck_assert_int_eq(bind(fd, (struct sockaddr *)&address, sizeof address), 0);
+    ck_assert_int_eq(listen(fd, 1), 0);
+    getsockname(fd, (struct sockaddr *)&address, &(socklen_t){sizeof address});
+    snprintf(text, sizeof text, "127.0.0.1:%d", ntohs(address.sin_port));
+    evbus *other = bus_with("redis.url", URL, "http.listen", text, NULL);
+    evbus_set_log(other, EVBUS_LOG_WARNING, count_warning, "runs without it");
+    advance(0);
+    ck_assert_int_eq(warnings, 1);
+    bus_end(other);
+    close(fd);
 }
 END_TEST
 
@@ -351,6 +370,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, url_overrides_a_server_and_the_log_says_so);
     tcase_add_loop_test(tests, production_settings_have_no_effect, 0,
                         sizeof production / sizeof production[0]);
+    tcase_add_test(tests, occupied_http_address_is_only_a_warning);
     tcase_add_test(tests, password_source_is_not_called);
     tcase_add_test(tests, outbox_file_keeps_its_events_for_redis);
     tcase_add_test(tests, nothing_listens);

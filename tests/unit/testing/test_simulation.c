@@ -59,6 +59,8 @@ static const struct {
              {"order.paid", "leader=l"}, {"order.paid", "durable=d"}, {"order.paid", "claim=c"},
              {"order.paid", "from=all"}};
 
+enum { KINDS = sizeof kinds / sizeof kinds[0] };
+
 static void subscribe_kind(evbus *to, int kind)
 {
     bus_subscribe(to, kinds[kind].pattern, kinds[kind].options, handle_count, &handled);
@@ -109,6 +111,40 @@ START_TEST(clear_discards_what_an_outage_has_held)
     advance(0);
     ck_assert_int_eq(handled, 1);
     ck_assert_int_eq(gaps, 0);
+}
+END_TEST
+
+static int publish_into_outage(evbus_sub *sub, evbus_event *event, void *fails)
+{
+    handle_count(sub, event, &handled);
+    if (released)
+        return 0;
+    evbus_memory_set(URL, EVBUS_TEST_AWAY);
+    evbus_publish(bus, "invoice.due", "{}");
+    return *(bool *)fails ? -1 : 0;
+}
+
+START_TEST(clear_discards_follow_ups_and_dead_letters)
+{
+    static bool fails;
+    static atomic_int leaked;
+    fails = _i == KINDS;
+    bus_subscribe(bus, "order.paid", fails ? "group=g retries=0" : kinds[_i].options,
+                  publish_into_outage, &fails);
+    bus_subscribe(bus, "invoice.due", "group=g", handle_count, &leaked);
+    bus_subscribe(bus, "order.paid.dead", "group=g", handle_count, &leaked);
+    advance(0);
+    publish(0);
+    advance(0);
+    ck_assert_int_eq(handled, 1);
+    clear();
+    released = true;
+    publish(0);
+    advance(0);
+    ck_assert_int_eq(handled, 2);
+    advance(120000);
+    ck_assert_int_eq(handled, 2);
+    ck_assert_int_eq(leaked + gaps, 0);
 }
 END_TEST
 
@@ -239,13 +275,13 @@ END_TEST
 
 int main(int argc, char **argv)
 {
-    enum { KINDS = sizeof kinds / sizeof kinds[0] };
     Suite *suite = suite_create("simulation");
     TCase *tests = tcase_create("simulation"), *blocked = tcase_create("blocked");
     suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, cleared_bus_is_connected_with_its_subscriptions, 0, KINDS);
     tcase_add_loop_test(tests, clear_discards_what_an_outage_has_held, 0, KINDS);
+    tcase_add_loop_test(tests, clear_discards_follow_ups_and_dead_letters, 0, KINDS + 1);
     tcase_add_loop_test(tests, clear_discards_backlogs_and_batches, 0, 2);
     tcase_add_loop_test(tests, idle_waits_for_the_reconnect_but_not_for_an_outage, 0, 3);
     tcase_add_loop_test(tests, month_keeps_leases_and_groups_alive, 0, KINDS);
