@@ -600,8 +600,8 @@ export class TestStore {
   /** Runs the next `count` commands that publish, but disconnects instead of replying. */
   loseAnswers(count: number): void;
   /**
-   * Empties the store and ends its faults. Open buses discard their pending events and stay subscribed. Handlers that
-   * are running get a second to end, and what they publish meanwhile is discarded too.
+   * Empties the store, and ends its faults and a running advance(). Open buses discard their pending events and stay
+   * subscribed. Handlers that are running get a second to end; what they publish meanwhile is discarded too.
    */
   clear(): Promise<void>;
   /** Like clear(), without waiting for handlers. The store is freed unless a bus still uses it. */

@@ -60,6 +60,10 @@ async function advancePart(ms) {
 
 /** @implements {Api} */
 class TestStore {
+  /** The running part of advance(), which may belong to a test that has timed out. @type {Promise<unknown>} */
+  #part = Promise.resolve();
+  #clears = 0;
+
   constructor(url = `memory://${randomUUID()}`) {
     this.url = text('the URL', url);
     this.restore();
@@ -71,9 +75,11 @@ class TestStore {
     if (ms < 0) throw new RangeError('the time must not be negative');
     let left = toMs('the time', ms);
     let ended;
+    const clears = this.#clears;
     do {
       ended = calls.endedEarly;
-      left = await advancePart(left);
+      left = await (this.#part = advancePart(left));
+      if (clears !== this.#clears) return;
     } while (left > 0 || ended !== calls.endedEarly); // such a handler may have published
   }
 
@@ -101,6 +107,8 @@ class TestStore {
   }
 
   async clear() {
+    this.#clears++;
+    await this.#part.catch(() => {});
     check(clear(this.url));
     if (calls.running.size === 0) return;
     await awaitCalls(() => true, CLEANUP_MS);

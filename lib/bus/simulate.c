@@ -18,7 +18,7 @@
 enum {
     PART_MS = 100,             /* real time after which evbus_memory_step() returns */
     MIN_SKIP_MS = 20000,       /* a shorter skip saves no work */
-    MAX_SKIP_MS = 4 * 3600000, /* well below the lifetime of the keys that heartbeats renew */
+    MAX_SKIP_MS = 8 * 3600000, /* well below the lifetime of the keys that heartbeats renew */
     MARGIN_MS = 1000,          /* a skip ends this long before the next work */
     MAX_RECONNECTS = 1000      /* each may fail again, with evbus_memory_lose_answers() */
 };

@@ -98,3 +98,11 @@ test('advance() aborts a blocked handler at its timeout', async (t) => {
   await store.advance(700_000);
   assert.deepEqual(seen, [1, 2]);
 });
+
+test('clear() ends the advance() of a test that has timed out', async (t) => {
+  const { store, bus } = open(t);
+  bus.on('task', () => {}, { poll: 1000, when: 'always' });
+  const advancing = store.advance(3650 * 86_400_000);
+  await store.clear();
+  await advancing;
+});

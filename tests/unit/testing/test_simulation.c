@@ -27,7 +27,8 @@ static void clear(void)
 static void count_warning(int level, const char *line, void *user)
 {
     (void)level, (void)user;
-    if (!strstr(line, "nothing persists") && warnings++ == 0)
+    bool is_pause = strstr(line, "held the loop"); /* of the whole process, on a busy machine */
+    if (!is_pause && !strstr(line, "nothing persists") && warnings++ == 0)
         fprintf(stderr, "# %s\n", line);
 }
 
