@@ -684,3 +684,11 @@ void evb_claim_sub_detach(evbus_sub *sub)
     evb_free(claims->prefix);
     evb_free(claims);
 }
+
+void evb_claim_sub_clear(struct evb_node *node)
+{
+    struct evb_claim_sub *claims = sub_of(node);
+    abandon(claims);
+    evb_claim_withdraw(claims);
+    claims->returned_count = 0;
+}

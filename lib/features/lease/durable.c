@@ -155,7 +155,7 @@ static bool holds(const struct evb_durable *durable)
 
 static int64_t lease_ms(const struct evb_durable *durable)
 {
-    return evb_config_number(bus_of(durable)->config, EVB_CFG_LEASE_TTL);
+    return evb_config_number(bus_of(durable)->config, EVB_CFG_LEASE_TTL) + evb_ahead_next_skip_ms();
 }
 
 /* With retries=: events that have not started are read again when the lease is confirmed. */
@@ -459,6 +459,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
     if (!durable->key || !durable->owner ||
         evb_timer_init(&durable->timer, &bus->loop, on_timer, durable) != 0)
         return evb_fail_memory(); /* the subscription frees it */
+    durable->timer.kind = EVB_TIMER_RENEWAL;
     evb_hand_over_limit_claims(sub);
     /* Claims, and queues without ack=explicit, report what is handled themselves. */
     bool reports = sub->extra->part[EVB_PART_claim] || sub->deliver == EVB_DELIVER_QUEUE;
