@@ -21,6 +21,8 @@
     X(leases_lost, "times it lost leadership without resigning")                                   \
     X(pulled, "events taken from queues")                                                          \
     X(dropped, "events dropped on the way to a handler or queue")                                  \
+    X(discarded, "of these, the backlogs of subscriptions that the program ended")                 \
+    X(undelivered, "of these, all others")                                                         \
     X(batched, "events that joined a batch")                                                       \
     X(batched_dropped, "batched events whose batch could not be published")                        \
     X(batches_size, "batches closed at batch.events")                                              \

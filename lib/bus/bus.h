@@ -56,6 +56,18 @@ struct evb_backpressure { /* of backpressure.c */
     atomic_uint wakes; /* written under lock */
 };
 
+struct evb_increase { /* a counter, and when a sample last found it increased */
+    _Atomic int64_t count;
+    _Atomic int64_t until_ms; /* monotonic: the increase is recent until then */
+};
+
+struct evb_bus_states {  /* see states.h */
+    atomic_uint current; /* EVB_STATE_*: those of its subscriptions, and its own losses and gaps */
+    struct evb_increase losses;
+    _Atomic int64_t gap_until_ms;
+    _Atomic int64_t general_gap_ms; /* monotonic: the last gap without a pattern; 0: none */
+};
+
 struct evbus {
     atomic_int
         refs; /* the handle, the loop's teardown, subscriptions, queues, deferred deliveries */
@@ -142,6 +154,7 @@ struct evbus {
     int64_t complained_ms;   /* when the last bad frame was logged */
     int64_t complaints;      /* since then */
 
+    struct evb_bus_states states;
     struct evb_backpressure backpressure;
     struct evb_password password;   /* of evbus_set_password(); has its own lock */
     struct evb_log_early early_log; /* until there is a log function */

@@ -4,6 +4,7 @@
  * inside the code that drops, and may call back into the bus.
  */
 #include "bus/drops.h"
+#include "bus/states.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/drop.h"
@@ -321,6 +322,7 @@ static void on_drop(struct evb_metrics *metrics, const struct evb_drop *drop)
     struct evbus *bus = evb_container(metrics, struct evbus, metrics);
     if (bus->generation != evb_fork_generation())
         return;
+    evb_states_note_drop(bus, drop);
     int64_t events = drop->batched ? drop->batched : drop->events;
     int64_t unexpected = is_unexpected(bus, drop) ? events - drop->reported : 0;
     add(bus, drop, true, unexpected);

@@ -27,8 +27,8 @@ struct evb_gauge { /* a statistic that is read, not counted; any thread */
     int64_t (*read)(const struct evbus *bus);
 };
 
-struct evb_labelled { /* a metric with a value for some subscriptions; any thread */
-    const char *metric, *help;
+struct evb_labelled {          /* a metric with a value for some subscriptions; any thread */
+    const char *metric, *help; /* help "": more samples of the previous entry's metric */
     /* Returns the value (in milliseconds if the metric's name says seconds), or -1 if the
      * subscription has none. Writes the value's Prometheus label to `label`. If several
      * subscriptions have the same label, the first one is used. */

@@ -1,5 +1,6 @@
 /* health.c - decides whether a bus is healthy. Any thread. */
 #include "bus/health.h"
+#include "bus/states.h"
 #include "base/clock.h"
 #include "base/plural.h"
 #include "bus/interest.h"
@@ -18,14 +19,22 @@ static bool is_channel_refused(const evbus_sub *sub)
     return refused;
 }
 
-/* Names the first subscription that cannot receive or has stalled. The watchdog samples all. */
-static void find_sub_fault(const struct evbus *bus, char reason[EVB_REASON_TEXT])
+/* Decides all states, and names the first subscription that cannot receive or has stalled.
+ * An outage is a fault of the bus, not of each subscription. */
+static void update_states(const struct evbus *bus, char reason[EVB_REASON_TEXT])
 {
     struct evb_walk walk = evb_registry_walk(&bus->registry);
+    bool is_outage = atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED;
+    unsigned states = 0;
     char why[EVB_REASON_TEXT];
-    while (evb_walk_next(&walk))
-        if ((evb_sub_fault(walk.sub, why) != 0 || evb_watchdog_check(walk.sub, why)) && !reason[0])
+    while (evb_walk_next(&walk)) {
+        bool is_stalled =
+            (!is_outage && evb_sub_fault(walk.sub, why) != 0) || evb_watchdog_check(walk.sub, why);
+        if (is_stalled && !reason[0])
             snprintf(reason, EVB_REASON_TEXT, "%s", why);
+        states |= evb_sub_update_states(walk.sub, is_stalled);
+    }
+    evb_bus_update_states((struct evbus *)bus, states);
     if (walk.failed)
         snprintf(reason, EVB_REASON_TEXT, "%s", evbus_strerror(EVBUS_ENOMEM));
 }
@@ -95,6 +104,8 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
         snprintf(reason, EVB_REASON_TEXT, "the bus is closed");
         return "unhealthy";
     }
+    char of_sub[EVB_REASON_TEXT] = "";
+    update_states(bus, of_sub);
     if (mode == EVBUS_MODE_DEGRADED) {
         char why[EVB_FAULT_TEXT];
         evb_bus_away(bus, why);
@@ -103,7 +114,7 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
     } else if (evb_bus_refusal(bus, reason) != 0) {
         add_waiting(bus, reason);
     } else if (evb_spool_fault(bus->spool, reason) == 0) {
-        find_sub_fault(bus, reason);
+        snprintf(reason, EVB_REASON_TEXT, "%s", of_sub);
     }
     return !reason[0] ? "healthy" : evbus_ready(bus) ? "degraded" : "unhealthy";
 }
@@ -114,7 +125,7 @@ void evb_bus_watch(struct evbus *bus)
     char reason[EVB_REASON_TEXT] = "";
     int64_t began_ms = evb_clock_mono_ms();
     if (bus->watch_at_ms && atomic_load(&bus->state) != EVB_BUS_CLOSED)
-        find_sub_fault(bus, reason);
+        update_states(bus, reason);
     evb_spool_report(bus->spool);
     int64_t ms = SAMPLE_MS + (evb_clock_mono_ms() - began_ms) * SAMPLE_COST_RATIO;
     bus->watch_at_ms = began_ms + (ms < SAMPLE_MOST_MS ? ms : SAMPLE_MOST_MS);

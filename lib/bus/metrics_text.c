@@ -1,6 +1,7 @@
 /* metrics_text.c - a bus's metrics in the Prometheus text format
  * (prometheus.io/docs/instrumenting/exposition_formats). Any thread. */
 #include "bus/metrics_text.h"
+#include "bus/states.h"
 #include "base/ascii.h"
 #include "base/err.h"
 #include "base/json.h"
@@ -31,7 +32,7 @@ static const struct row {
      "Events delivered to the program, by result"},
     {"events_handled_total", "result=\"failed\"", "failed", ""},
     {"events_handled_total", "result=\"queue\"", "pulled", ""},
-    {"events_dropped_total", "where=\"subscription\",reason=\"full\"", "dropped",
+    {"events_dropped_total", "where=\"subscription\",reason=\"full\"", "undelivered",
      "Events lost, by location and reason"},
     {"events_dropped_total", "where=\"outbox\",reason=\"full\"", "evicted", ""},
     {"events_dropped_total", "where=\"outbox\",reason=\"age\"", "expired", ""},
@@ -40,6 +41,7 @@ static const struct row {
     {"events_dropped_total", "where=\"redis\",reason=\"unknown\"", "unknown", ""},
     {"events_dropped_total", "where=\"batch\",reason=\"failed\"", "batched_dropped", ""},
     {"events_dropped_total", "where=\"wire\",reason=\"foreign\"", "foreign_dropped", ""},
+    {"events_discarded_total", "", "discarded", "Backlog events discarded by unsubscribing"},
     {"outbox_lost_total", "", "evicted+expired+dropped_away+failed_redis+unknown",
      "Published events that Redis has not acknowledged and that will not be sent again"},
     {"events_deduplicated_total", "reason=\"echo\"", "echoes",
@@ -92,6 +94,7 @@ static const struct row {
      "How long the loop has been busy with its current work"},
     {"loop_lag_max_seconds", "", "loop_lag_max_us",
      "The longest time that the loop has been busy without a break"},
+    {"uptime_seconds", "", "uptime_ms", "Time since the bus was opened"},
     {"ready", "", "ready", "1 if the process is ready for traffic, else 0"},
     {"healthy", "", "healthy", "1 if the status of the health report is healthy, else 0"},
     {"leading", "", "leading", "Subscriptions that are the leader"},
@@ -305,9 +308,25 @@ static void write_identity(struct writer *writer)
         }
 }
 
+/* After write_rows(), where reading "healthy" has updated the states. */
+static void write_states(struct writer *writer)
+{
+    char label[40];
+    write_head(writer, "state", "gauge",
+               "1 while the bus or one of its subscriptions is in this state, else 0");
+    for (int k = 0; k < writer->count; k++) {
+        unsigned states = atomic_load(&writer->buses[k]->states.current);
+        for (unsigned state = 1; state < EVB_STATE_LAGGING; state <<= 1) {
+            evb_metrics_label(label, sizeof label, "state", evb_state_name(state));
+            write_sample(writer, "state", k, label);
+            write_value(&writer->out, "", (states & state) != 0);
+        }
+    }
+}
+
 static void write_labelled(struct writer *writer, const struct evb_labelled *of, int bus)
 {
-    char label[2 * LABEL_MOST];
+    char label[3 * LABEL_MOST];
     struct evb_buf before = {0}; /* the labels, each in braces */
     struct evb_walk walk = evb_registry_walk(&writer->buses[bus]->registry);
     evb_buf_char(&before, ' ');
@@ -346,8 +365,9 @@ static const struct evb_labelled core_labelled[] = {
 static void write_each_labelled(struct writer *writer, const struct evb_labelled *of)
 {
     for (; of->metric; of++) {
-        write_head(writer, of->metric, ends_with(of->metric, "_total") ? "counter" : "gauge",
-                   of->help);
+        if (of->help[0])
+            write_head(writer, of->metric, ends_with(of->metric, "_total") ? "counter" : "gauge",
+                       of->help);
         for (int k = 0; k < writer->count; k++)
             write_labelled(writer, of, k);
     }
@@ -540,6 +560,7 @@ char *evbus_metrics_text_many(const evbus *const *buses, int count)
              evb_config_text(buses[0]->config, EVB_CFG_METRICS_PREFIX));
     write_identity(&writer);
     write_rows(&writer);
+    write_states(&writer);
     write_causes(&writer);
     write_scopes(&writer);
     write_each_labelled(&writer, core_labelled);

@@ -1,6 +1,7 @@
 /* recover.c - recovers the events missed in an outage from the history (redis/history/recovery.c),
  * or reports them as a gap. Loop only. */
 #include "bus/recover.h"
+#include "bus/states.h"
 #include "base/clock.h"
 #include "base/json_write.h"
 #include "base/plural.h"
@@ -56,6 +57,7 @@ static void count_gap(struct evbus *bus, int64_t from_us, int64_t to_us, const s
     char from[EVB_TIME_TEXT], to[EVB_TIME_TEXT];
     evb_time_write(from_us, from);
     evb_time_write(to_us, to);
+    evb_states_note_gap(bus, gap);
     evb_count(&bus->metrics, EVB_COUNT_gaps, 1);
     evb_count_cause(&bus->metrics, EVB_CAUSES_GAP, gap->cause, 1);
     if (gap->count > 0)

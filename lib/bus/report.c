@@ -1,4 +1,5 @@
 /* report.c - what the bus tells of itself: counters, health and statistics as JSON. Any thread. */
+#include "bus/states.h"
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json_write.h"
@@ -407,6 +408,7 @@ char *evbus_health_json(const evbus *bus)
     evb_json_bool(&out, "ready", evbus_ready(bus));
     evb_json_text_or_null(&out, "reason", reason);
     write_redis(&out, bus);
+    evb_states_write(&out, atomic_load(&bus->states.current));
     evb_json_text(&out, "status", status);
     write_scopes(&out, bus);
     evb_json_integer(&out, "uptime_ms", gauge_uptime(bus));

@@ -103,12 +103,17 @@ static const char *cause_of(const evbus_sub *sub, const struct sample *sample)
     return sample->load.is_running ? "its handler blocks the loop" : "the loop is blocked";
 }
 
+struct evb_watch *evb_watch_of(evbus_sub *sub)
+{
+    if (!sub->watch)
+        sub->watch = evb_calloc(1, sizeof *sub->watch);
+    return sub->watch;
+}
+
 void evb_watchdog_note_jobs(evbus_sub *sub, bool has_open_job)
 {
     pthread_mutex_lock(&sub->lock);
-    if (has_open_job && !sub->watch)
-        sub->watch = evb_calloc(1, sizeof *sub->watch);
-    if (sub->watch)
+    if (has_open_job ? evb_watch_of(sub) : sub->watch)
         sub->watch->has_open_job = has_open_job;
     pthread_mutex_unlock(&sub->lock);
 }
@@ -124,8 +129,8 @@ bool evb_watchdog_check(evbus_sub *sub, char why[EVB_REASON_TEXT])
     struct evb_watch unsaved = {0};
 
     pthread_mutex_lock(&sub->lock);
-    if (is_busy && !sub->watch)
-        sub->watch = evb_calloc(1, sizeof *sub->watch);
+    if (is_busy)
+        evb_watch_of(sub);
     struct evb_watch *watch = sub->watch ? sub->watch : &unsaved;
     if (sample.finished != watch->finished)
         watch->has_open_job = false;

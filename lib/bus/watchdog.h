@@ -8,6 +8,16 @@
 #define EVB_WATCHDOG_H
 #include "bus/feature.h"
 
+struct evb_totals {
+    int64_t handled, failed;
+};
+
+struct evb_sub_samples { /* for states.c */
+    struct evb_increase failures, losses;
+    struct evb_totals before[2]; /* at the start of the last two periods, older first */
+    int64_t period_end_ms, gap_until_ms;
+};
+
 struct evb_watch {     /* under its subscription's lock; times are monotonic */
     int64_t finished;  /* events, at the last sample */
     int64_t since_ms;  /* it has had work and finished none since then; 0: it has no work */
@@ -15,7 +25,11 @@ struct evb_watch {     /* under its subscription's lock; times are monotonic */
     int64_t period_finished;
     bool has_open_job; /* see evb_watchdog_note_jobs() */
     bool warned_stalled, warned_behind;
+    struct evb_sub_samples samples;
 };
+
+/* Creates it on first use. NULL: no memory. The subscription's lock is held. */
+struct evb_watch *evb_watch_of(evbus_sub *sub);
 
 /* Takes a sample. True, with `why` set: the subscription has had work and finished none for its
  * timeout=, or else for EVB_WORKERS_HUNG_MS. */

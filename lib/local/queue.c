@@ -933,5 +933,7 @@ int64_t evbus_queue_stat(const evbus_queue *queue, const char *name)
                     : !strcmp(name, "slow")    ? evb_slow_is(queue->slow)
                                                : -1;
     pthread_mutex_unlock(lock);
+    if (value < 0)
+        evb_fail(EVBUS_EINVAL, "evbus_queue_stat: a queue has no statistic called %.100s", name);
     return value;
 }

@@ -227,10 +227,43 @@ void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread)
         atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
 }
 
+int64_t evb_sub_handled(const evbus_sub *sub)
+{
+    return sub->source == EVB_SOURCE_GROUP
+               ? atomic_load(&sub->extra->acked)
+               : atomic_load(&sub->delivered_there) + atomic_load(&sub->delivered_elsewhere);
+}
+
+int64_t evb_sub_successes(const evbus_sub *sub)
+{
+    return evb_sub_handled(sub) + atomic_load(&sub->extra->polled);
+}
+
+/* A success does not reset the run, which keeps this out of the path of successful events. */
+void evb_sub_count_failure(evbus_sub *sub)
+{
+    uint32_t successes = (uint32_t)evb_sub_successes(sub);
+    if (atomic_load(&sub->successes_at_failure) != successes) {
+        atomic_store(&sub->failure_run, 0);
+        atomic_store(&sub->successes_at_failure, successes);
+    }
+    uint8_t run = atomic_load(&sub->failure_run);
+    while (run < UINT8_MAX &&
+           !atomic_compare_exchange_weak(&sub->failure_run, &run, (uint8_t)(run + 1)))
+        continue;
+    atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
+}
+
+int evb_sub_consecutive_failures(const evbus_sub *sub)
+{
+    bool continues = atomic_load(&sub->successes_at_failure) == (uint32_t)evb_sub_successes(sub);
+    return continues ? atomic_load(&sub->failure_run) : 0;
+}
+
 void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome, bool is_routine)
 {
     if (outcome == EVB_ANSWER_FAILED) {
-        atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
+        evb_sub_count_failure(sub);
         if (sub->queue) /* the program has declared the failure, and so knows of it */
             evb_count(sub->metrics, EVB_COUNT_failed, 1);
         else

@@ -105,7 +105,7 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     int64_t (*unread)(const evbus_sub *sub);
     /* Loop only, owned by drop_gap.c: its start in each partition; NULL: at its creation. */
     struct evb_drop_start *drop_starts;
-    bool feeds_group;           /* loop only: it is the internal reader of a pattern group */
+    atomic_bool feeds_group;    /* it is the internal reader of a pattern group */
     _Atomic uint64_t replaying; /* bits: partitions whose history it reads for itself now */
     _Atomic int64_t polled;
     _Atomic int64_t acked;           /* in a group: acknowledged jobs */
@@ -168,8 +168,11 @@ struct evbus_sub {
     bool (*take)(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_thread *thread);
     struct evb_node node; /* in its entry; under the registry's lock */
     enum evb_source source;
-    int full;             /* EVB_FULL_* */
-    atomic_bool discards; /* it was unsubscribed, and nothing redelivers its backlog */
+    int full;                    /* EVB_FULL_* */
+    atomic_bool discards;        /* it was unsubscribed, and nothing redelivers its backlog */
+    _Atomic uint8_t states;      /* EVB_STATE_* (bus/states.h), as last decided */
+    _Atomic uint8_t failure_run; /* consecutive failures up to the last one; saturates */
+    _Atomic uint32_t successes_at_failure; /* evb_sub_successes() at the last failure, truncated */
     _Atomic int64_t failed, dropped;
     evbus_free_fn on_free; /* under lock */
 
@@ -252,6 +255,9 @@ void evb_time_delivery(struct evb_metrics *metrics, const evbus_event *event);
 void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome, bool is_routine);
 /* In a group, the number of acknowledged jobs; otherwise the statistic "delivered". */
 int64_t evb_sub_handled(const evbus_sub *sub);
+int64_t evb_sub_successes(const evbus_sub *sub); /* evb_sub_handled() and the handled polls */
+void evb_sub_count_failure(evbus_sub *sub);      /* in its own statistics only */
+int evb_sub_consecutive_failures(const evbus_sub *sub); /* since its last success; at most 255 */
 /* It has deliver=workers, and evb_workers_are_hung(). Any thread. */
 bool evb_sub_has_hung_workers(const evbus_sub *sub);
 void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread);

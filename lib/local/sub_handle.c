@@ -61,11 +61,8 @@ int64_t evbus_sub_stat(const evbus_sub *sub, const char *name)
                     : !strcmp(name, "slow") ? evb_slow_is(sub->slow)
                                             : -1;
     pthread_mutex_unlock(lock);
+    if (value < 0)
+        evb_fail(EVBUS_EINVAL, "evbus_sub_stat: a subscription has no statistic called %.100s",
+                 name);
     return value;
-}
-
-int64_t evb_sub_handled(const evbus_sub *sub)
-{
-    return sub->source == EVB_SOURCE_GROUP ? atomic_load(&sub->extra->acked)
-                                           : evbus_sub_stat(sub, "delivered");
 }

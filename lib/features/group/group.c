@@ -370,17 +370,6 @@ static void renew(struct evb_group *group)
         evb_scan_start(group, idle_ms > all->reclaim_ms / 3 ? idle_ms : all->reclaim_ms / 3);
 }
 
-/* The status report counts recent jobs from the older of the two totals. */
-static void note_totals(struct evb_group *group)
-{
-    EVB_LIST_EACH(&group->members, node) {
-        struct evb_member *member = evb_member_at(node);
-        member->minute_ago[0] = member->minute_ago[1];
-        member->minute_ago[1] = (struct evb_member_totals){evb_sub_handled(member->sub),
-                                                           evbus_sub_stat(member->sub, "failed")};
-    }
-}
-
 static bool is_due(int64_t *at_ms, int64_t now_ms, int64_t every_ms)
 {
     if (now_ms < *at_ms)
@@ -428,7 +417,6 @@ void evb_group_on_timer(void *groups)
     bool beats = is_due(&all->beat_at_ms, now_ms, all->wire.beat_ms);
     bool renews = is_due(&all->renew_at_ms, now_ms, all->reclaim_ms / 3);
     bool takes = is_due(&all->takeover_at_ms, now_ms, all->reclaim_ms / 2);
-    bool notes = is_due(&all->minute_at_ms, now_ms, 60000);
     if (beats)
         all->errors = 0;
     all->due_at_ms = INT64_MAX;
@@ -439,8 +427,6 @@ void evb_group_on_timer(void *groups)
         warn_of_hung(group);
         if (beats)
             note_open_jobs(group);
-        if (notes)
-            note_totals(group);
         evb_retry_tick(group, now_ms);
         evb_group_send(group);
         if (!evb_group_is_ready(all))
@@ -843,6 +829,12 @@ static int64_t read_load(const evbus_sub *sub, int which, char *label, size_t ro
     return atomic_load(&member->load[which]);
 }
 
+static int64_t read_handled(const evbus_sub *sub, int which, char *label, size_t room)
+{
+    (void)which;
+    return read_load(sub, EVB_GROUP_DEAD, label, room) < 0 ? -1 : evb_sub_handled(sub);
+}
+
 static const struct evb_labelled labelled[] = {
     {"group_waiting_events", "Events that wait for a member of the group", read_load,
      EVB_GROUP_WAITING},
@@ -854,6 +846,7 @@ static const struct evb_labelled labelled[] = {
      EVB_GROUP_AGE},
     {"group_last_loss_timestamp_seconds", "When the group last lost events, or 0", read_load,
      EVB_GROUP_LOST_AT},
+    {"group_handled_total", "Events of the group that this process handled", read_handled, 0},
     {"group_again_total", "Events of the group that were redelivered to this process", read_load,
      EVB_GROUP_AGAIN},
     {"group_dead_total", "Events of the group that this process made dead letters", read_load,

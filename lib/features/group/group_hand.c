@@ -54,7 +54,7 @@ static void count_end(const struct evb_hold *hold, int state, const evbus_event 
     const char *id = event ? evbus_event_id(event) : NULL;
     snprintf(job, sizeof job, "group %.64s%s%.128s", hold->group_name, id ? ", job " : "",
              id ? id : "");
-    atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
+    evb_sub_count_failure(sub);
     evb_drop(sub->metrics,
              &(struct evb_drop){
                  .cause = EVB_DROP_HANDLER_FAILED, .events = 1, .detail = job, .sub = sub});

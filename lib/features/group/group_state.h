@@ -34,10 +34,6 @@ enum evb_group_load { /* a group's statistics, in events unless noted */
                       EVB_GROUP_LOADS
 };
 
-struct evb_member_totals { /* of its subscription's statistics */
-    int64_t handled, failed;
-};
-
 struct evb_member { /* the group state of one subscription */
     /* fixed after init */
     evbus_sub *sub; /* borrowed: it owns this struct */
@@ -64,8 +60,6 @@ struct evb_member { /* the group state of one subscription */
     bool full;        /* it refused a job for lack of room; cleared when room may be free */
 
     int64_t invited_ms; /* monotonic: since when a trial needs only its queue's consumer; or 0 */
-
-    struct evb_member_totals minute_ago[2]; /* at the last two full minutes, older first */
 
     bool timed_out;  /* a job has timed out, and none has ended since */
     int stalls;      /* consecutive periods of group_share.c that found it stalled */
@@ -277,7 +271,6 @@ struct evb_groups { /* of a bus, in one partition */
     struct evb_timer share_timer; /* runs while members have jobs */
     int64_t reclaim_ms, delay_ms;
     int64_t beat_at_ms, renew_at_ms, takeover_at_ms, due_at_ms; /* monotonic */
-    int64_t minute_at_ms;       /* monotonic: when members next note their totals */
     bool rung;                  /* a wake-up of the blocked read has been sent */
     int errors;                 /* consecutive read errors */
     bool read_failed;           /* a command of the latest round failed */

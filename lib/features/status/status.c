@@ -178,6 +178,9 @@ static void detach(evbus_sub *sub)
 }
 
 const struct evb_feature evb_feature_status = {.state = sizeof(struct evb_status),
+                                               .name = "impaired",
+                                               .health = evb_status_write_impaired,
+                                               .labelled = evb_status_labelled,
                                                .open = open_status,
                                                .free = free_status,
                                                .link_up = on_link_up,

@@ -6,11 +6,13 @@
 #include "base/json.h"
 #include "base/json_write.h"
 #include "base/list.h"
+#include "bus/states.h"
 #include "event/event.h"
+#include <stdlib.h>
 
 enum { TEXT_BYTES = 2048, NUMBER_DIGITS = 18 };
 
-enum kind { NODE, YES, TEXT, NUMBER, BOOLEAN, OBJECT, ARRAY /* of objects */ };
+enum kind { NODE, YES, TEXT, NUMBER, BOOLEAN, OBJECT, ARRAY /* of objects, or else texts */ };
 
 struct member { /* a table of them ends with a name of NULL */
     const char *name;
@@ -24,12 +26,17 @@ static const struct member outbox[] = {{"events", .kind = NUMBER},
                                        {"max_events", .kind = NUMBER},
                                        {"max_bytes", .kind = NUMBER},
                                        {0}};
-static const struct member lost[] = {
-    {"events", .kind = NUMBER},       {"dropped", .kind = NUMBER},
-    {"evicted", .kind = NUMBER},      {"expired", .kind = NUMBER},
-    {"failed_redis", .kind = NUMBER}, {"unknown", .kind = NUMBER},
-    {"dropped_away", .kind = NUMBER}, {"batched_dropped", .kind = NUMBER},
-    {"gaps", .kind = NUMBER},         {0}};
+static const struct member lost[] = {{"events", .kind = NUMBER},
+                                     {"dropped", .kind = NUMBER},
+                                     {"evicted", .kind = NUMBER},
+                                     {"expired", .kind = NUMBER},
+                                     {"failed_redis", .kind = NUMBER},
+                                     {"unknown", .kind = NUMBER},
+                                     {"dropped_away", .kind = NUMBER},
+                                     {"batched_dropped", .kind = NUMBER},
+                                     {"gaps", .kind = NUMBER},
+                                     {"discarded", NUMBER, .optional = true},
+                                     {0}};
 static const struct member retention[] = {{"history.ttl", TEXT, .optional = true},
                                           {"history.max.events", TEXT, .optional = true},
                                           {"history.max.bytes", TEXT, .optional = true},
@@ -47,6 +54,7 @@ static const struct member subscription[] = {{"pattern", .kind = TEXT},
                                              {"recent_handled", NUMBER, .optional = true},
                                              {"recent_failed", NUMBER, .optional = true},
                                              {"leading", BOOLEAN, .optional = true},
+                                             {"states", ARRAY, .optional = true},
                                              {0}};
 static const struct member report[] = {{"node", .kind = NODE},
                                        {"answered", .kind = YES},
@@ -68,6 +76,7 @@ static const struct member report[] = {{"node", .kind = NODE},
                                        {"publishes_omitted", .kind = NUMBER},
                                        {"subscriptions", ARRAY, .members = subscription},
                                        {"subscriptions_omitted", .kind = NUMBER},
+                                       {"states", ARRAY, .optional = true},
                                        {0}};
 
 enum { MEMBERS_MOST = EVB_COUNT(report) };
@@ -92,6 +101,11 @@ static struct value next_value(const char **at, const char *end)
     return value;
 }
 
+static bool has_name(struct value key, const char *name)
+{
+    return strlen(name) == length_of(key) - 2 && !memcmp(name, key.start + 1, strlen(name));
+}
+
 static bool copy_text(struct value value, struct evb_buf *out)
 {
     char text[TEXT_BYTES + 1];
@@ -112,6 +126,58 @@ static bool is_count(struct value value)
     return at == value.end && length_of(value) <= NUMBER_DIGITS;
 }
 
+/* The last member with this name. */
+static struct value find_member(struct value object, const char *name)
+{
+    struct value key, found = {NULL, NULL};
+    const char *at = object.start;
+    while ((key = next_value(&at, object.end)).start) {
+        struct value value = next_value(&at, object.end);
+        if (has_name(key, name))
+            found = value;
+    }
+    return found;
+}
+
+/* Of a validated object; 0 if the member is absent. */
+static int64_t count_of(struct value object, const char *name)
+{
+    struct value value = find_member(object, name);
+    return value.start ? strtoll(value.start, NULL, 10) : 0;
+}
+
+/* Versions up to 0.4.0 report no states, and recent results only for groups. */
+static unsigned infer_sub_states(struct value sub)
+{
+    bool has_recent = find_member(sub, "recent_failed").start;
+    struct evb_totals totals = {count_of(sub, has_recent ? "recent_handled" : "handled"),
+                                count_of(sub, has_recent ? "recent_failed" : "failed")};
+    unsigned states = (evb_totals_are_failing(totals) ? EVB_STATE_FAILING : 0) |
+                      (*find_member(sub, "slow").start == 't' ? EVB_STATE_SLOW : 0) |
+                      (count_of(sub, "dropped") > 0 ? EVB_STATE_LOSS : 0);
+    return evb_states_with_lag(states, count_of(sub, "backlog"), count_of(sub, "lag_ms"));
+}
+
+static unsigned infer_bus_states(struct value bus)
+{
+    struct value sub, subs = find_member(bus, "subscriptions"), losses = find_member(bus, "lost");
+    unsigned states = (count_of(losses, "events") > 0 ? EVB_STATE_LOSS : 0) |
+                      (count_of(losses, "gaps") > 0 ? EVB_STATE_GAP : 0);
+    for (const char *at = subs.start; (sub = next_value(&at, subs.end)).start;)
+        states |= infer_sub_states(sub);
+    return states;
+}
+
+static void add_missing_states(struct value object, const struct member *members,
+                               struct evb_buf *out)
+{
+    if ((members != subscription && members != report) || find_member(object, "states").start)
+        return;
+    evb_states_write(out, members == report ? infer_bus_states(object) : infer_sub_states(object));
+    if (members == report)
+        evb_json_bool(out, "states_inferred", true);
+}
+
 static bool copy_object(struct value object, const struct member *members, struct evb_buf *out);
 
 static bool copy_array(struct value array, const struct member *members, struct evb_buf *out)
@@ -122,7 +188,7 @@ static bool copy_array(struct value array, const struct member *members, struct 
         return false;
     evb_json_begin(out, NULL, '[');
     while ((element = next_value(&at, array.end)).start)
-        if (!copy_object(element, members, out))
+        if (members ? !copy_object(element, members, out) : !copy_text(element, out))
             return false;
     evb_buf_char(out, ']');
     return true;
@@ -161,10 +227,8 @@ static bool copy_object(struct value object, const struct member *members, struc
         return false;
     while ((key = next_value(&at, object.end)).start) {
         struct value value = next_value(&at, object.end);
-        size_t length = length_of(key) - 2;
         for (size_t i = 0; members[i].name; i++)
-            if (strlen(members[i].name) == length &&
-                !memcmp(members[i].name, key.start + 1, length))
+            if (has_name(key, members[i].name))
                 found[i] = value;
     }
     evb_json_begin(out, NULL, '{');
@@ -175,6 +239,7 @@ static bool copy_object(struct value object, const struct member *members, struc
         if (!found[i].start || !copy_value(found[i], &members[i], out))
             return false;
     }
+    add_missing_states(object, members, out);
     evb_buf_char(out, '}');
     return true;
 }

@@ -1,8 +1,11 @@
-/* status_report.c - writes the status report of this bus. Loop only. */
+/* status_report.c - writes the status report of this bus, and lists the subscriptions that have a
+ * state for its health report and metrics. */
 #include "features/status/status_report.h"
+#include "bus/states.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/json_write.h"
+#include "bus/metrics_text.h"
 #include "features/group/group_state.h"
 #include "features/status/status_parse.h"
 #include "features/status/status_state.h"
@@ -14,8 +17,9 @@
 #include <unistd.h>
 
 enum {
+    IMPAIRED_MOST = 100,    /* subscriptions in the health report */
     PUBLISHES_BYTES = 4096, /* of the report */
-    TAIL_BYTES = 64         /* for what follows the subscriptions */
+    TAIL_BYTES = 128        /* for what follows the subscriptions */
 };
 
 /* A report with a negative number would be rejected by its reader. */
@@ -36,18 +40,15 @@ static bool fits(struct evb_buf *out, size_t start, size_t limit)
 
 static void write_losses(const struct evbus *bus, struct evb_buf *out)
 {
-    static const enum evb_counter causes[] = {
-        EVB_COUNT_dropped, EVB_COUNT_evicted,      EVB_COUNT_expired,        EVB_COUNT_failed_redis,
-        EVB_COUNT_unknown, EVB_COUNT_dropped_away, EVB_COUNT_batched_dropped};
-    int64_t sum = 0;
+    static const enum evb_counter causes[] = {EVB_COUNT_dropped,         EVB_COUNT_evicted,
+                                              EVB_COUNT_expired,         EVB_COUNT_failed_redis,
+                                              EVB_COUNT_unknown,         EVB_COUNT_dropped_away,
+                                              EVB_COUNT_batched_dropped, EVB_COUNT_discarded};
     evb_json_begin(out, "lost", '{');
     write_count(out, "gaps", evb_metrics_read(&bus->metrics, EVB_COUNT_gaps));
-    for (size_t i = 0; i < EVB_COUNT(causes); i++) {
-        int64_t events = evb_metrics_read(&bus->metrics, causes[i]);
-        write_count(out, evb_metrics_name(causes[i]), events);
-        sum += events;
-    }
-    write_count(out, "events", sum);
+    for (size_t i = 0; i < EVB_COUNT(causes); i++)
+        write_count(out, evb_metrics_name(causes[i]), evb_metrics_read(&bus->metrics, causes[i]));
+    write_count(out, "events", evb_bus_lost_events(bus));
     evb_buf_char(out, '}');
 }
 
@@ -137,10 +138,10 @@ static void write_publishes(struct evbus *bus, struct evb_buf *out)
 /* ---- subscriptions ---- */
 
 struct subscription {
-    const evbus_sub *sub;
+    evbus_sub *sub;
     const struct evb_status_role *role; /* NULL: plain */
     int64_t backlog, lag_ms, failed, dropped;
-    bool slow;
+    unsigned states;
 };
 
 /* A pattern group also has the events that its internal subscription has yet to copy. */
@@ -213,22 +214,23 @@ static struct subscription measure(evbus_sub *sub)
                                .backlog = evbus_sub_stat(sub, "queued"),
                                .failed = evbus_sub_stat(sub, "failed"),
                                .dropped = evbus_sub_stat(sub, "dropped"),
-                               .slow = evbus_sub_stat(sub, "slow") == 1};
+                               .states = atomic_load(&sub->states)};
     row.lag_ms = evbus_sub_stat(sub, "lag_ms");
     if (evb_member_of(sub))
         add_group(&row, evb_member_of(sub));
     else if (row.lag_ms == 0)
         row.lag_ms = wait_ms(sub);
-    if (sub->deliver == EVB_DELIVER_QUEUE) {
+    if (sub->deliver == EVB_DELIVER_QUEUE)
         row.backlog += evbus_queue_stat(sub->queue, "queued");
-        row.slow = row.slow || evbus_queue_stat(sub->queue, "slow") == 1;
-    }
+    row.states = evb_states_with_lag(row.states, row.backlog, row.lag_ms);
     return row;
 }
 
 static int urgency(const struct subscription *row)
 {
-    if (row->slow || row->dropped || row->failed)
+    if (row->states)
+        return 4;
+    if (row->dropped || row->failed)
         return 3;
     return row->backlog || row->lag_ms ? 2 : row->role != NULL;
 }
@@ -242,24 +244,31 @@ static int by_urgency(const void *left, const void *right)
 
 static void write_recent(const struct subscription *row, struct evb_buf *out)
 {
-    const struct evb_member_totals *before = &evb_member_of(row->sub)->minute_ago[0];
-    write_count(out, "recent_handled", evb_sub_handled(row->sub) - before->handled);
-    write_count(out, "recent_failed", row->failed - before->failed);
+    struct evb_totals recent = evb_sub_recent_totals(row->sub);
+    write_count(out, "recent_handled", recent.handled);
+    write_count(out, "recent_failed", recent.failed);
+}
+
+static void write_identity(const evbus_sub *sub, struct evb_buf *out)
+{
+    const struct evb_status_role *role = sub->extra->part[EVB_PART_status];
+    evb_json_text(out, "kind", role ? role->kind : "plain");
+    evb_json_text(out, "pattern", sub->entry->pattern);
+    if (role)
+        evb_json_text(out, "name", role->name);
 }
 
 static void write_subscription(const struct subscription *row, struct evb_buf *out)
 {
     evb_json_begin(out, NULL, '{');
-    evb_json_text(out, "kind", row->role ? row->role->kind : "plain");
-    evb_json_text(out, "pattern", row->sub->entry->pattern);
-    if (row->role)
-        evb_json_text(out, "name", row->role->name);
+    write_identity(row->sub, out);
     write_count(out, "backlog", row->backlog);
     write_count(out, "lag_ms", row->lag_ms);
     write_count(out, "handled", evb_sub_handled(row->sub));
     write_count(out, "failed", row->failed);
     write_count(out, "dropped", row->dropped);
-    evb_json_bool(out, "slow", row->slow);
+    evb_json_bool(out, "slow", row->states & EVB_STATE_SLOW);
+    evb_states_write(out, row->states);
     if (evb_member_of(row->sub))
         write_recent(row, out);
     if (row->role && !strcmp(row->role->kind, "leader"))
@@ -294,6 +303,10 @@ static void write_subscriptions(struct evbus *bus, struct evb_buf *out, size_t l
         write_sorted(rows, measured, out, limit);
     else
         out->failed = true;
+    unsigned states = atomic_load(&bus->states.current);
+    for (size_t i = 0; i < measured; i++)
+        states |= rows[i].states;
+    evb_states_write(out, states);
     for (size_t i = 0; subs && i < count; i++)
         evb_sub_unref(subs[i]);
     evb_free(rows);
@@ -334,3 +347,45 @@ void evb_status_report(struct evbus *bus, struct evb_buf *out)
     write_subscriptions(bus, out, limit);
     evb_buf_char(out, '}');
 }
+
+void evb_status_write_impaired(const struct evbus *bus, struct evb_buf *out)
+{
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    int count = 0;
+    evb_buf_char(out, '[');
+    while (evb_walk_next(&walk)) {
+        unsigned states = atomic_load(&walk.sub->states);
+        if (!states || count++ >= IMPAIRED_MOST)
+            continue;
+        evb_json_begin(out, NULL, '{');
+        write_identity(walk.sub, out);
+        evb_states_write(out, states);
+        evb_buf_char(out, '}');
+    }
+    evb_buf_char(out, ']');
+    out->failed |= walk.failed;
+}
+
+/* Only a state that applies has a sample, because there may be many subscriptions. */
+static int64_t read_state(const evbus_sub *sub, int state, char *label, size_t room)
+{
+    const struct evb_status_role *role = sub->extra->part[EVB_PART_status];
+    if (!(atomic_load(&sub->states) & state))
+        return -1;
+    size_t length = (size_t)snprintf(label, room, "state=\"%s\",kind=\"%s\",",
+                                     evb_state_name((unsigned)state), role ? role->kind : "plain");
+    evb_metrics_label(label + length, room / 2, "name", role ? role->name : "");
+    length = strlen(label);
+    label[length++] = ',';
+    evb_metrics_label(label + length, room - length, "pattern", sub->entry->pattern);
+    return 1;
+}
+
+const struct evb_labelled evb_status_labelled[] = {
+    {"subscription_state", "1 for each state that a subscription is in", read_state,
+     EVB_STATE_FAILING},
+    {"subscription_state", "", read_state, EVB_STATE_STALLED},
+    {"subscription_state", "", read_state, EVB_STATE_SLOW},
+    {"subscription_state", "", read_state, EVB_STATE_LOSS},
+    {"subscription_state", "", read_state, EVB_STATE_GAP},
+    {NULL, NULL, NULL, 0}};

@@ -31,7 +31,7 @@ static void shape(const json_t *json, const char *want)
 
 #define HEALTH                                                                                     \
     "status:s live:b ready:b mode:s redis:o subscriptions:o outbox:o uptime_ms:i version:s "       \
-    "node:s history:o checks:o leader:o reason:s|n"
+    "node:s history:o checks:o leader:o reason:s|n states:a impaired:a"
 #define REDIS                                                                                      \
     "connected:b address:s tls:b state:s attempts:i role:s|n latency_ms:r|n retry_in_ms:i|n "      \
     "last_error:s|n error_code:i tls_verify:s|n missing_commands:s|n cluster:b "                   \
@@ -197,11 +197,26 @@ START_TEST(no_memory)
 }
 END_TEST
 
+START_TEST(unknown_statistic_sets_the_error_message)
+{
+    bus = open_on(0, NULL);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "a", NULL, 0);
+    ck_assert_int_eq(evbus_sub_stat(sub, "faild"), -1);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "no statistic called faild"));
+    ck_assert_int_eq(evbus_queue_stat(queue, "qued"), -1);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "no statistic called qued"));
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("report");
     TCase *tests = tcase_create("report");
 
+    tcase_add_test(tests, unknown_statistic_sets_the_error_message);
     suite_add_tcase(suite, tests);
     suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);

@@ -1,0 +1,201 @@
+/* states.c - see states.h. */
+#include "bus/states.h"
+#include "base/clock.h"
+#include "base/drop.h"
+#include "base/json_write.h"
+#include "local/queue.h"
+#include <string.h>
+
+enum {
+    RECENT_MS = 5 * 60000, /* the range of the rules in examples/deploy/alerts.yaml */
+    PERIOD_MS = 60000,
+    FAILURES_LEAST = 5,
+    LAGGING_MS = 1000,
+    LAGGING_EVENTS = 1000
+};
+
+static bool sample_recent(struct evb_increase *recent, int64_t count, int64_t now_ms)
+{
+    if (count > atomic_load(&recent->count)) {
+        atomic_store(&recent->until_ms, now_ms + RECENT_MS);
+        atomic_store(&recent->count, count);
+    }
+    return now_ms < atomic_load(&recent->until_ms);
+}
+
+static struct evb_totals totals_of(const evbus_sub *sub)
+{
+    return (struct evb_totals){evb_sub_successes(sub), atomic_load(&sub->failed)};
+}
+
+static struct evb_totals since(struct evb_totals now, struct evb_totals before)
+{
+    return (struct evb_totals){now.handled - before.handled, now.failed - before.failed};
+}
+
+/* Consecutive failures show a failing handler that has few events, or had many successes. */
+static unsigned sample_counters(evbus_sub *sub, struct evb_sub_samples *samples, int64_t now_ms)
+{
+    struct evb_totals now = totals_of(sub);
+    if (now_ms >= samples->period_end_ms) {
+        samples->before[0] = samples->before[1];
+        samples->before[1] = now;
+        samples->period_end_ms = now_ms + PERIOD_MS;
+    }
+    bool is_failing = sample_recent(&samples->failures, now.failed, now_ms) &&
+                      (evb_sub_consecutive_failures(sub) >= FAILURES_LEAST ||
+                       evb_totals_are_failing(since(now, samples->before[0])));
+    bool has_loss = sample_recent(&samples->losses, atomic_load(&sub->dropped), now_ms);
+    return (is_failing ? EVB_STATE_FAILING : 0) | (has_loss ? EVB_STATE_LOSS : 0) |
+           (now_ms < samples->gap_until_ms ? EVB_STATE_GAP : 0);
+}
+
+/* A group of one type has a stream of its own, whose gaps name that type. */
+static bool has_general_gap(const evbus_sub *sub, int64_t now_ms)
+{
+    const struct evbus *bus = sub->keeper;
+    const struct evb_entry *entry = sub->entry;
+    int64_t at_ms = atomic_load(&bus->states.general_gap_ms);
+    return at_ms && at_ms >= sub->created_ms && now_ms < at_ms + RECENT_MS &&
+           (sub->source == EVB_SOURCE_GROUP ? entry->kind != EVB_PATTERN_EXACT
+                                            : sub->scope & EVB_FROM_REDIS) &&
+           !evb_type_is_system(entry->pattern, strlen(entry->pattern));
+}
+
+static bool is_slow(const evbus_sub *sub)
+{
+    return evbus_sub_stat(sub, "slow") == 1 ||
+           (sub->deliver == EVB_DELIVER_QUEUE && evbus_queue_stat(sub->queue, "slow") == 1);
+}
+
+static unsigned sample_sub(evbus_sub *sub)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    unsigned states =
+        (is_slow(sub) ? EVB_STATE_SLOW : 0) | (has_general_gap(sub, now_ms) ? EVB_STATE_GAP : 0);
+    bool needs_samples = atomic_load(&sub->failed) > 0 || atomic_load(&sub->dropped) > 0 ||
+                         atomic_load(&sub->extra->acked) > 0;
+    pthread_mutex_lock(&sub->lock);
+    struct evb_watch *watch = needs_samples ? evb_watch_of(sub) : sub->watch;
+    if (watch)
+        states |= sample_counters(sub, &watch->samples, now_ms);
+    pthread_mutex_unlock(&sub->lock);
+    return states;
+}
+
+unsigned evb_sub_update_states(evbus_sub *sub, bool is_stalled)
+{
+    bool is_shown = atomic_load(&sub->state) == EVB_SUB_LIVE && !sub->extra->feeds_group;
+    unsigned stalled = is_stalled ? EVB_STATE_STALLED : 0;
+    unsigned states = is_shown ? sample_sub(sub) | stalled : 0;
+    atomic_store(&sub->states, (uint8_t)states);
+    return states | stalled;
+}
+
+void evb_bus_update_states(evbus *bus, unsigned of_subs)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    bool has_loss = sample_recent(&bus->states.losses, evb_bus_lost_events(bus), now_ms);
+    bool has_gap = now_ms < atomic_load(&bus->states.gap_until_ms);
+    atomic_store(&bus->states.current,
+                 of_subs | (has_loss ? EVB_STATE_LOSS : 0) | (has_gap ? EVB_STATE_GAP : 0));
+}
+
+/* Both parts of `dropped` have a counter, because a difference of two counters can decrease between
+ * two readings, which Prometheus takes for a restart. */
+void evb_states_note_drop(evbus *bus, const struct evb_drop *drop)
+{
+    if (drop->counted)
+        return;
+    switch (drop->cause) {
+    case EVB_DROP_UNSUBSCRIBED:
+        evb_count(&bus->metrics, EVB_COUNT_discarded, drop->events);
+        break;
+    case EVB_DROP_BACKLOG_FULL:
+    case EVB_DROP_TOO_LARGE:
+    case EVB_DROP_UNCLAIMED:
+    case EVB_DROP_NO_MEMORY:
+    case EVB_DROP_UNHANDLED:
+    case EVB_DROP_UNREAD:
+        evb_count(&bus->metrics, EVB_COUNT_undelivered, drop->events);
+        break;
+    default:
+        break;
+    }
+}
+
+/* The pattern of a gap is that of a subscription, or for two causes the type of the events. */
+static bool concerns(const struct evb_gap *gap, const evbus_sub *sub)
+{
+    const struct evb_entry *entry = sub->entry;
+    bool names_type = gap->cause == EVB_LOSS_DROPPED || gap->cause == EVB_LOSS_TOO_LARGE;
+    if (sub->source != EVB_SOURCE_GROUP && !(sub->scope & EVB_FROM_REDIS))
+        return false;
+    return strcmp(entry->pattern, gap->pattern) == 0 ||
+           (names_type && evb_pattern_matches(entry->pattern, strlen(entry->pattern), gap->pattern,
+                                              strlen(gap->pattern)));
+}
+
+void evb_states_note_gap(evbus *bus, const struct evb_gap *gap)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    atomic_store(&bus->states.gap_until_ms, now_ms + RECENT_MS);
+    if (!gap->pattern) {
+        atomic_store(&bus->states.general_gap_ms, now_ms);
+        return;
+    }
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk)) {
+        if (!concerns(gap, walk.sub))
+            continue;
+        pthread_mutex_lock(&walk.sub->lock);
+        if (evb_watch_of(walk.sub))
+            walk.sub->watch->samples.gap_until_ms = now_ms + RECENT_MS;
+        pthread_mutex_unlock(&walk.sub->lock);
+    }
+}
+
+struct evb_totals evb_sub_recent_totals(evbus_sub *sub)
+{
+    pthread_mutex_lock(&sub->lock);
+    struct evb_totals before = sub->watch ? sub->watch->samples.before[0] : (struct evb_totals){0};
+    pthread_mutex_unlock(&sub->lock);
+    return since(totals_of(sub), before);
+}
+
+int64_t evb_bus_lost_events(const evbus *bus)
+{
+    static const enum evb_counter causes[] = {
+        EVB_COUNT_undelivered,  EVB_COUNT_evicted,      EVB_COUNT_expired,        EVB_COUNT_unknown,
+        EVB_COUNT_failed_redis, EVB_COUNT_dropped_away, EVB_COUNT_batched_dropped};
+    int64_t sum = 0;
+    for (size_t i = 0; i < EVB_COUNT(causes); i++)
+        sum += evb_metrics_read(&bus->metrics, causes[i]);
+    return sum;
+}
+
+bool evb_totals_are_failing(struct evb_totals totals)
+{
+    return totals.failed >= FAILURES_LEAST && totals.failed > totals.handled;
+}
+
+unsigned evb_states_with_lag(unsigned states, int64_t backlog, int64_t lag_ms)
+{
+    bool is_behind = backlog >= LAGGING_EVENTS || lag_ms >= LAGGING_MS;
+    return is_behind && !(states & EVB_STATE_SLOW) ? states | EVB_STATE_LAGGING : states;
+}
+
+const char *evb_state_name(unsigned state)
+{
+    static const char *const names[] = {"failing", "stalled", "slow", "loss", "gap", "lagging"};
+    return names[__builtin_ctz(state)];
+}
+
+void evb_states_write(struct evb_buf *out, unsigned states)
+{
+    evb_json_begin(out, "states", '[');
+    for (unsigned state = 1; state <= states; state <<= 1)
+        if (states & state)
+            evb_json_text(out, NULL, evb_state_name(state));
+    evb_buf_char(out, ']');
+}
