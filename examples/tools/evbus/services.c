@@ -268,7 +268,7 @@ const struct cli_command cli_services = {
     .words = "[FLAG]... [NAME | NODE]",
     .summary = "List the connected services with their backlogs and losses",
     .notes = "BACKLOG and LAG are the largest of a service's subscriptions. FAILED counts\n"
-             "failed handler calls, and LOST the events dropped since the service started.\n"
+             "failed handler calls, and LOST the events lost since the service started.\n"
              "OUTBOX counts the events that Redis has not acknowledged, and LEADS names the\n"
              "leader leases that the service holds.\n"
              "With NAME or NODE, it prints each subscription, the published types, the\n"

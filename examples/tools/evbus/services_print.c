@@ -4,13 +4,6 @@
 #include "table.h"
 #include <string.h>
 
-enum { LAGGING_MS = 1000, LAGGING_EVENTS = 1000, FAILING_JOBS = 5 };
-
-static bool is_lagging(long long backlog, long long lag_ms)
-{
-    return backlog >= LAGGING_EVENTS || lag_ms >= LAGGING_MS;
-}
-
 static const char *text_of(json_t *object, const char *key)
 {
     const char *text = json_string_value(json_object_get(object, key));
@@ -27,13 +20,6 @@ static bool is_true(json_t *object, const char *key)
     return json_is_true(json_object_get(object, key));
 }
 
-/* Whether most of a group member's recent jobs have failed. */
-static bool is_failing(json_t *sub)
-{
-    long long failed = number_of(sub, "recent_failed");
-    return failed >= FAILING_JOBS && failed > number_of(sub, "recent_handled");
-}
-
 /* Appends to a list of words in a cell, which "-" begins as empty. */
 static void extend_cell(json_t *row, const char *word)
 {
@@ -45,12 +31,28 @@ static void extend_cell(json_t *row, const char *word)
         json_array_set_new(row, last, json_string(word));
 }
 
+/* Adds the states of a service or subscription to the last cell, or "ok" if that stays empty. */
+static void extend_by_states(json_t *row, json_t *object)
+{
+    size_t i;
+    json_t *state;
+    json_array_foreach(json_object_get(object, "states"), i, state)
+    {
+        const char *name = json_string_value(state);
+        extend_cell(row, !strcmp(name, "loss")  ? "lost events"
+                         : !strcmp(name, "gap") ? "gaps"
+                                                : name);
+    }
+    const char *text = json_string_value(json_array_get(row, json_array_size(row) - 1));
+    if (text && !strcmp(text, "-"))
+        extend_cell(row, "ok");
+}
+
 /* ---- the list ---- */
 
 struct summary {
     long long backlog, lag_ms; /* the largest */
     unsigned long long failed; /* the sum */
-    bool slow, failing;
 };
 
 static struct summary summarize(json_t *service)
@@ -64,8 +66,6 @@ static struct summary summarize(json_t *service)
         all.backlog = backlog > all.backlog ? backlog : all.backlog;
         all.lag_ms = lag_ms > all.lag_ms ? lag_ms : all.lag_ms;
         all.failed += (unsigned long long)number_of(sub, "failed");
-        all.slow = all.slow || is_true(sub, "slow");
-        all.failing = all.failing || is_failing(sub);
     }
     return all;
 }
@@ -78,27 +78,12 @@ static bool is_degraded(json_t *service)
 
 static void add_state(json_t *row, json_t *service)
 {
-    struct summary all = summarize(service);
-    json_t *lost = json_object_get(service, "lost");
-    const struct {
-        const char *word;
-        bool applies;
-    } states[] = {{"silent", !is_true(service, "answered")},
-                  {"degraded", is_degraded(service)},
-                  {"failing", all.failing},
-                  {"slow", all.slow},
-                  {"lagging", !all.slow && is_lagging(all.backlog, all.lag_ms)},
-                  {"lost events", number_of(lost, "events") > 0},
-                  {"gaps", number_of(lost, "gaps") > 0}};
-    bool ok = true;
     table_add_cell(row, "-");
-    for (size_t i = 0; i < sizeof states / sizeof states[0]; i++) {
-        if (states[i].applies)
-            extend_cell(row, states[i].word);
-        ok = ok && !states[i].applies;
-    }
-    if (ok)
-        extend_cell(row, "ok");
+    if (!is_true(service, "answered"))
+        extend_cell(row, "silent");
+    if (is_degraded(service))
+        extend_cell(row, "degraded");
+    extend_by_states(row, service);
 }
 
 static void add_leads(json_t *row, json_t *service)
@@ -209,14 +194,8 @@ static void add_subscription(json_t *row, json_t *sub)
     table_add_cell(row, "%lld", number_of(sub, "handled"));
     table_add_cell(row, "%lld", number_of(sub, "failed"));
     table_add_cell(row, "%lld", number_of(sub, "dropped"));
-    bool lagging = is_lagging(number_of(sub, "backlog"), number_of(sub, "lag_ms"));
     table_add_cell(row, "-");
-    if (is_failing(sub))
-        extend_cell(row, "failing");
-    if (is_true(sub, "slow") || lagging)
-        extend_cell(row, is_true(sub, "slow") ? "slow" : "lagging");
-    else if (!is_failing(sub))
-        extend_cell(row, "ok");
+    extend_by_states(row, sub);
     if (json_object_get(sub, "leading"))
         extend_cell(row, is_true(sub, "leading") ? "leading" : "standby");
 }

@@ -302,12 +302,13 @@ async function call(at, path, body = undefined, headers = {}) {
     return [response.status, await response.json()];
 }
 
-// For the page, a minute passes between two reports of this service.
-function speedUpClockOf(name) {
+// For the page, this service has a version without states, and a minute passes between two of its reports.
+function makeOldAndFast(name) {
     let minutes = 0;
     return page.route('**/fleet/services', async (route) => {
         const [status, json] = await call(port, 'fleet/services');
-        json.services?.filter((one) => one.name === name).forEach((one) => { one.uptime_ms += 60000 * ++minutes; });
+        json.services?.filter((one) => one.name === name)
+            .forEach((one) => Object.assign(one, { uptime_ms: one.uptime_ms + 60000 * ++minutes, states_inferred: true }));
         await route.fulfill({ status, json });
     });
 }
@@ -324,19 +325,19 @@ async function answersTheOperatorsQuestions() {
     await view('fleet');
     await shows('#verdict.good', 'Healthy: 7 services connected');
     publish('shop', 'image.resize', 1, '--count', '100');
-    await speedUpClockOf('resizer');
+    await makeOldAndFast('resizer');
     services.audit.kill('SIGSTOP');
     await shows('#verdict:not(.good)', '1 service not responding: audit (');
     publish('shop', 'mail.send', 1, '--count', '100');
     publish('shop', 'invoice.due', { error: '<img src=x> is no card' }, '--count', '3');
     await shows('#findings', /\d\d events lost by 1 service: mailer/);
-    await shows('#findings', '2 slow services: mailer (mail.send), resizer (image.resize)');
-    await shows('#findings', /Handlers are failing in 2 services: ((<b>cron<\/b> \(invoice\.due\)|billing \(invoice\.\*\))(, )?){2}/);
+    await shows('#findings', '1 slow service: mailer (mail.send)');
+    await shows('#findings', 'Subscriptions have stalled in 1 service: resizer (image.resize)');
     await shows('#findings', '3 dead letters: billing (3)');
     await shows('#fleet-losses tr', /^Subscription backlog full\d+mailer/);
     await fitsAt(400);
     await view('groups');
-    await shows('#groups-list tr', /^resizeimage\.resizeSlow/);
+    await shows('#groups-list tr', /^resizeimage\.resizeStalled/);
     await firstCellsAre('#groups-list', ['resize', 'billing']); // the worse state comes first
     await page.unrouteAll({ behavior: 'wait' });
     await view('types');
@@ -591,8 +592,9 @@ async function limitsTokens() {
 async function flagsAFailingGroup() {
     publish('shop', 'invoice.sent', 1, '--count', '5');
     await view('fleet');
-    await shows('#findings', 'Most recent jobs failed in 1 group: billing of invoice.* (');
-    await page.click('#findings a:has-text("recent jobs failed")');
+    await shows('#findings', 'Handlers are failing in 1 service: billing (invoice.*)');
+    await shows('#findings', 'Jobs are failing in 1 group: billing of invoice.*');
+    await page.click('#findings a:has-text("Jobs are failing")');
     await firstCellsAre('#groups-list', ['billing']);
     await shows('#groups-list tr', /^billinginvoice\.\*.*Failing/);
 }

@@ -4,7 +4,7 @@ import { groupBy, note, render, sum } from './view.js';
 
 const EVERY_MS = 2000;
 const KEPT_MS = 300000;
-export const LAG_MS = 30000; // a consumer that is further behind is reported
+export const LAG_MS = 30000; // a checkpoint that is further behind is reported
 
 // `data` is null until the first response and after an error, so that old figures never look current.
 const source = () => ({ data: null, error: '', asked: 0, shown: 0 });
@@ -14,10 +14,23 @@ export const fleet = { services: source(), groups: source(), durables: source() 
 
 export const allServices = () => fleet.services.data?.services ?? [];
 export const answering = () => allServices().filter((one) => one.answered);
-export const isSlow = (subscription) => subscription.slow || subscription.stalled || subscription.lag_ms >= LAG_MS;
+
+// The states that the library reports for a service or subscription, with their level and label.
+export const STATES = {
+    stalled: ['bad', 'Stalled'],
+    loss: ['bad', 'Lost events'],
+    slow: ['bad', 'Slow'],
+    failing: ['bad', 'Failing'],
+    gap: ['warn', 'Gaps'],
+    lagging: ['warn', 'Lagging'],
+};
+/** @type {(state: string) => (serviceOrSubscription: any) => boolean} */
+export const isIn = (state) => (one) => one.states.includes(state);
 // Older versions report only their mode.
 export const isDegraded = (service) => service.status === 'degraded' || service.mode === 'degraded';
-export const isFailing = (subscription) => subscription.failing;
+
+export const membersOf = ({ type, group }) => answering().flatMap((service) => service.subscriptions)
+    .filter((one) => one.kind === 'group' && one.name === group && one.pattern === type);
 
 // The largest, because subscriptions may share a queue. Events of a group are counted with the group.
 export const backlogOf = (service) =>
@@ -51,6 +64,7 @@ const silent = (service) => ({
     host : '',
     pid : 0,
     ...service,
+    states : [],
     subscriptions : [],
     publishes : [],
     lost : {},
@@ -89,8 +103,9 @@ function hasWork({ node }, { kind, name, pattern, leading }) {
     return group && !group.paused && (group.members.find((one) => one.name === node) ?? group).in_hand > 0;
 }
 
-// Reports have only totals, so stalls and recent failures show in their differences. Equal subscriptions count as one.
-function addProgress(service, before) {
+// Versions up to 0.4.0 report only totals, so their stalls and recent failures show in the differences between
+// reports. Equal subscriptions count as one.
+function inferStates(service, before) {
     const now = service.uptime_ms;
     service.progress = new Map();
     for (const [key, all] of groupBy(service.subscriptions, (one) => `${one.kind} ${one.name} ${one.pattern}`)) {
@@ -101,7 +116,9 @@ function addProgress(service, before) {
         const movedAt = isStill ? old.movedAt : now;
         const failedAt = failed > old?.failed ? now : old?.failedAt;
         service.progress.set(key, { backlog, handled, failed, movedAt, failedAt });
-        all.forEach((one) => Object.assign(one, { stalled: now - movedAt >= LAG_MS, failing: now - failedAt < LAG_MS }));
+        const states = [now - movedAt >= LAG_MS && 'stalled', now - failedAt < LAG_MS && 'failing'].filter(Boolean);
+        for (const one of [...all, service])
+            one.states = [...new Set([...one.states, ...states])];
     }
 }
 
@@ -114,7 +131,8 @@ const recorders = {
         }
         for (const service of answering()) {
             addRates(service, before.get(service.node));
-            addProgress(service, before.get(service.node));
+            if (service.states_inferred)
+                inferStates(service, before.get(service.node));
             record(`service ${service.node}`, backlogOf(service));
         }
         const total = (value) => (data ? sum(answering(), value) : null);

@@ -1,8 +1,9 @@
 // groups.js - the view Groups: backlogs and members of consumer groups; pause, resume and purge.
-import { answering, fleet, groupText, hasLiveMember, isSlow, isUnserved, nameOf, placeholder, pointsOf } from './fleet.js';
+import { answering, fleet, groupText, hasLiveMember, isIn, isUnserved, membersOf, nameOf, placeholder, pointsOf }
+    from './fleet.js';
 import { stateLink } from './jobs.js';
 import { count, duration, plural } from './text.js';
-import { failingGroups, isFallingBehind, isGroupFull } from './verdict.js';
+import { isFallingBehind, isGroupFull } from './verdict.js';
 import { act, badge, button, confirm, facts, matching, narrowed, numeric, patch, post, soft, stateColumn, table, trend }
     from './view.js';
 
@@ -28,13 +29,11 @@ async function purge({ type, group, waiting }) {
     return `Purged ${plural((await post('groups/purge', { type, group })).count, 'event')} from ${text}.`;
 }
 
-const hasSlowMember = ({ type, group }) => answering().some((service) =>
-    service.subscriptions.some((one) => one.kind === 'group' && one.name === group && one.pattern === type && isSlow(one)));
-
-/** @type {(one: any, failing: Set<string>) => Element[]} */
-function stateOf(one, failing) {
-    const states = [isGroupFull(one) && badge('bad', 'Full'), hasSlowMember(one) && badge('bad', 'Slow member'),
-        failing.has(groupText(one)) && badge('bad', 'Failing'), one.paused && badge('warn', 'Paused'),
+function stateOf(one) {
+    const hasMember = (state) => membersOf(one).some(isIn(state));
+    const states = [isGroupFull(one) && badge('bad', 'Full'), hasMember('stalled') && badge('bad', 'Stalled member'),
+        hasMember('slow') && badge('bad', 'Slow member'), hasMember('failing') && badge('bad', 'Failing'),
+        one.paused && badge('warn', 'Paused'),
         isFallingBehind(one) && badge('warn', 'Falling behind'),
         !hasLiveMember(one) && badge(isUnserved(one) ? 'warn' : '', 'No live member'),
         one.dead > 0 && badge('warn', 'Dead letters'), one.dead_dropped > 0 && badge('warn', 'Dead letters evicted')];
@@ -68,11 +67,10 @@ const backlogTrend = (waiting, one) =>
 
 export function showGroups() {
     const rows = matching(fleet.groups.data ?? [], 'groups-filter', groupText, groupText);
-    const failing = new Set(failingGroups().map(groupText));
     patch('groups-list', narrowed('groups-filter', 'groups'), placeholder(fleet.groups, rows.length, 'No consumer groups found.'),
         table(rows, { name: 'groups', key: groupText, details, columns: [
             ['Group', (one) => [one.group, soft(one.type)]],
-            stateColumn((one) => stateOf(one, failing)),
+            stateColumn(stateOf),
             numeric('Members', (one) => one.members.length),
             numeric('Backlog', (one) => one.waiting, backlogTrend),
             numeric('In flight', (one) => one.in_hand, jobsLink('in_flight')),

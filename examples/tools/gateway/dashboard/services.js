@@ -5,11 +5,11 @@ import {
     backlogOf,
     fleet,
     isDegraded,
-    isFailing,
     isGuest,
-    isSlow,
+    isIn,
     placeholder,
-    pointsOf
+    pointsOf,
+    STATES
 } from './fleet.js';
 import { count, duration, make, milliseconds, perSecond, plural, say, size } from './text.js';
 import { isOutboxFull } from './verdict.js';
@@ -47,15 +47,18 @@ const causes = [
     ['gaps', 'Gaps (periods, not events)', 'Events may have been missed; see the log of the service.'],
 ];
 
+// Discarding a backlog by unsubscribing is not a loss.
+const lostBy = ({ lost }, key) => lost[key] - (key === 'dropped' ? lost.discarded ?? 0 : 0);
+
 function showLosses() {
     const rows = causes.map(([key, name, advice]) => ({ key, name, advice,
-        services: answering().filter((one) => one.lost[key] > 0).sort((a, b) => b.lost[key] - a.lost[key]) }))
+        services: answering().filter((one) => lostBy(one, key) > 0).sort((a, b) => lostBy(b, key) - lostBy(a, key)) }))
         .filter((row) => row.services.length > 0);
     patch('fleet-losses', placeholder(fleet.services, rows.length, 'No responding service has lost events.'),
         table(rows, { name: 'losses', key: (row) => row.key, columns: [
             ['Cause', (row) => row.name],
-            numeric('Count', (row) => sum(row.services, (one) => one.lost[row.key]), alarming),
-            ['Services', (row) => some(row.services.map((one) => `${one.name} (${count(one.lost[row.key])})`)), 'wide'],
+            numeric('Count', (row) => sum(row.services, (one) => lostBy(one, row.key)), alarming),
+            ['Services', (row) => some(row.services.map((one) => `${one.name} (${count(lostBy(one, row.key))})`)), 'wide'],
             ['Remedy', (row) => row.advice, 'wide'],
         ] }));
 }
@@ -68,16 +71,15 @@ const kindOf = ({ kind, name, leading }) =>
 // Groups report no lag.
 const lagText = (ms) => (ms > 0 ? milliseconds(ms) : '–');
 
+const stateBadges = (one) =>
+    Object.entries(STATES).filter(([state]) => isIn(state)(one)).map(([, [level, label]]) => badge(level, label));
+
 function stateOf(service) {
     if (!service.answered)
         return [badge('unknown', 'Not responding')];
     const problems = [
-        service.subscriptions.some(isSlow) && badge('bad', 'Slow'),
-        service.lost.events > 0 &&
-            badge('bad', service.rates?.lost > 0 ? 'Losing events' : 'Lost events'),
         isOutboxFull(service) && badge('bad', 'Outbox filling'),
-        service.subscriptions.some(isFailing) && badge('warn', 'Failing'),
-        service.lost.gaps > 0 && badge('warn', 'Gaps'),
+        ...stateBadges(service),
         isDegraded(service) && badge('warn', 'Degraded'),
     ].filter(Boolean);
     return [...problems, problems.length === 0 && badge('good', 'OK'),
@@ -86,7 +88,7 @@ function stateOf(service) {
 }
 
 /** @type {(subscription: any) => number} */
-const troubleOf = (one) => 2 * Number(isSlow(one) || one.dropped > 0) + Number(one.failed > 0);
+const troubleOf = (one) => 2 * one.states.length + Number(one.failed + one.dropped > 0);
 
 function serviceDetails(service) {
     if (!service.answered) {
@@ -109,7 +111,7 @@ function serviceDetails(service) {
                               size(outbox.bytes)}`
             ],
             ...causes.map(
-                ([ key, name ]) => [name, service.lost[key] > 0 && alarming(service.lost[key])])
+                ([ key, name ]) => [name, lostBy(service, key) > 0 && alarming(lostBy(service, key))])
         ]),
         facts([
             [ 'Publishes', publishes.map((one) => `${one.type} (${count(one.count)})`).join(', ') ],
@@ -124,8 +126,7 @@ function serviceDetails(service) {
             key : (one) => `${subscriptions.indexOf(one)}`,
             columns : [
                 [
-                    'Subscription', (one) => [one.pattern, ' ', isSlow(one) && badge('bad', 'Slow'),
-                                              soft(kindOf(one))]
+                    'Subscription', (one) => [one.pattern, ' ', ...stateBadges(one), soft(kindOf(one))]
                 ],
                 numeric('Backlog', (one) => one.backlog),
                 numeric('Lag', (one) => one.lag_ms, lagText),

@@ -7,13 +7,14 @@ import {
     fleet,
     groupText,
     isDegraded,
-    isFailing,
     isGuest,
-    isSlow,
+    isIn,
     isUnserved,
     LAG_MS,
+    membersOf,
     nameOf,
-    pointsOf
+    pointsOf,
+    STATES
 } from './fleet.js';
 import { gatewayMode } from './status.js';
 import { byId, count, duration, make, plural } from './text.js';
@@ -21,7 +22,6 @@ import { badge, groupBy, keyed, link, patch, some, sum } from './view.js';
 
 const FULL = 0.8; // of a limit
 const GROWTH = 100; // events
-const FAILURES = 5; // fewer recent ones do not make a group a problem
 
 export function isOutboxFull({ outbox }) {
     return ['events', 'bytes'].some((unit) => outbox[unit] > 0 && outbox[unit] >= FULL * outbox[`max_${unit}`]);
@@ -61,40 +61,36 @@ function retentionConflicts() {
         .filter(({ values }) => values.length > 1);
 }
 
+function stateFinding(state, title) {
+    const describe = (service) => {
+        const patterns = service.subscriptions.filter(isIn(state)).map(({ pattern }) => pattern);
+        return patterns.length > 0 ? `${service.name} (${some(patterns, 2)})` : service.name;
+    };
+    return finding(STATES[state][0], 'fleet', answering().filter(isIn(state)), title, describe);
+}
+
 function serviceFindings() {
     const all = answering();
-    const lost = sum(all, (one) => one.lost.events);
-    const having = (test) => all.filter((one) => one.subscriptions.some(test));
-    const patterns = (test) => (one) => `${one.name} (${some(one.subscriptions.filter(test).map(({ pattern }) => pattern), 2)})`;
+    const losing = most(all.filter(isIn('loss')), (one) => one.lost.events);
     return [
-        finding('bad', 'fleet', most(all, (one) => one.lost.events),
-                (n) => `${plural(lost, 'event')} lost by ${services(n)}`,
+        finding('bad', 'fleet', losing,
+                (n) => `${plural(sum(losing, (one) => one.lost.events), 'event')} lost by ${services(n)}`,
                 (one) => `${one.name} (${count(one.lost.events)}${
                     one.rates?.lost > 0 ? ', still losing' : ''})`),
-        finding('bad', 'fleet', having(isSlow), (n) => plural(n, 'slow service'), patterns(isSlow)),
+        stateFinding('stalled', (n) => `Subscriptions have stalled in ${services(n)}`),
+        stateFinding('slow', (n) => plural(n, 'slow service')),
         finding('bad', 'fleet', all.filter(isOutboxFull),
                 (n) => `Outbox nearly full in ${services(n)}`,
                 (one) => `${one.name} (${plural(one.outbox.events, 'event')})`),
-        finding('warn', 'fleet', having(isFailing), (n) => `Handlers are failing in ${services(n)}`,
-                patterns(isFailing)),
-        finding('warn', 'fleet', most(all, (one) => one.lost.gaps),
-                (n) => `${services(n)} may have missed events`,
-                (one) => `${one.name} (${plural(one.lost.gaps, 'gap')})`),
+        stateFinding('failing', (n) => `Handlers are failing in ${services(n)}`),
+        stateFinding('gap', (n) => `${services(n)} may have missed events`),
+        stateFinding('lagging', (n) => plural(n, 'lagging service')),
         finding('warn', 'fleet', all.filter(isDegraded), (n) => `${services(n)} degraded`,
                 (one) => (one.reason ? `${one.name} (${one.reason})` : one.name)),
         finding('warn', 'fleet', retentionConflicts(),
                 () => 'Retention settings differ; the smallest trims for all',
                 ({name, values}) => `${name} (${some(values)})`),
     ];
-}
-
-// The groups whose recent jobs mostly failed, over all members. Older versions do not report recent jobs.
-export function failingGroups() {
-    const members = answering().flatMap((one) => one.subscriptions).filter((one) => 'recent_failed' in one);
-    return [...groupBy(members, (one) => `${one.name} of ${one.pattern}`)]
-        .map(([name, all]) => ({ name, group: all[0].name, type: all[0].pattern,
-            failed: sum(all, (one) => one.recent_failed), handled: sum(all, (one) => one.recent_handled) }))
-        .filter(({ failed, handled }) => failed >= FAILURES && failed > handled);
 }
 
 function groupFindings() {
@@ -104,9 +100,8 @@ function groupFindings() {
         finding('bad', 'dead', most(all, (one) => one.dead),
                 () => plural(sum(all, (one) => one.dead), 'dead letter'),
                 (one) => `${one.group} (${count(one.dead)})`),
-        finding('bad', 'groups', failingGroups(), (n) => `Most recent jobs failed in ${groups(n)}`,
-                ({name, failed, handled}) =>
-                    `${name} (${count(failed)} of ${count(failed + handled)})`),
+        finding('bad', 'groups', all.filter((one) => membersOf(one).some(isIn('failing'))),
+                (n) => `Jobs are failing in ${groups(n)}`, (one) => `${one.group} of ${one.type}`),
         finding('bad', 'groups', all.filter(isGroupFull),
                 (n) => `${groups(n)} at the backlog limit`, backlog),
         finding('warn', 'groups', most(all, (one) => one.dead_dropped),
@@ -178,7 +173,7 @@ function verdict(isCut) {
         return { level: '', title: 'Checking the fleet …', findings };
     const connected = answering().filter((one) => !isGuest(one)).length;
     return { level: 'good', findings,
-        title: `Healthy: ${services(connected)} connected, none is slow or has lost events` };
+        title: `Healthy: ${services(connected)} connected, none is failing, slow or losing events` };
 }
 
 const labels = { bad: 'Problem', warn: 'Warning', unknown: 'Unknown' };
