@@ -16,18 +16,49 @@ groups:
         labels: {severity: page}
         annotations:
           summary: >-
-            {{ $labels.bus }} ({{ $labels.instance }}) has had no Redis for 2 minutes. It works on
-            alone, and its events for other processes wait in its outbox until they expire. Run
+            {{ $labels.bus }} ({{ $labels.instance }}) has been disconnected from Redis for 2
+            minutes. Its events for other processes wait in its outbox until they expire. Run
             "evbus doctor" with its settings; see "Connection refused, Redis unavailable".
 
+      - alert: EvbusDegraded
+        expr: evbus_healthy == 0 unless ignoring (mode) evbus_mode{mode=~"degraded|closed"} == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            {{ $labels.bus }} ({{ $labels.instance }}) is degraded: Redis is full or refuses its
+            commands, its outbox file cannot be written, or a subscription has stalled. Its /health
+            and "evbus services" give the reason; see "Redis rejects writes".
+
+      # A group keeps its failed jobs for a retry or as dead letters; other subscriptions can lose them.
+      # Versions up to 0.4.0 report no states, so the second part uses the counters of the whole bus.
+      - alert: EvbusSubscriptionFailing
+        expr: >-
+          evbus_subscription_state{state="failing"} == 1
+          or (increase(evbus_events_handled_total{result="failed"}[2m]) >= 5
+            > ignoring (result) increase(evbus_events_handled_total{result="ok"}[2m])
+            unless ignoring (result, state) evbus_state)
+        for: 3m
+        labels: {severity: '{{ if eq $labels.kind "group" }}ticket{{ else }}page{{ end }}'}
+        annotations:
+          summary: >-
+            Most handler calls of {{ $labels.bus }} ({{ $labels.instance }}) fail
+            {{- if $labels.pattern }} in its {{ $labels.kind }} subscription to {{ $labels.pattern }}{{ end }}.
+            See "A handler keeps failing".
+
       # wire.foreign=drop discards messages that are not events, which is not a loss.
+      # increase() misses what a new process counted before its first scrape. So this rule and the
+      # other rules on counters also take the whole counter of a bus that is younger than their range.
       - alert: EvbusEventsLost
-        expr: increase(evbus_events_dropped_total{reason!="foreign"}[5m]) > 0
+        expr: >-
+          (evbus_events_dropped_total{reason!="foreign"} > 0
+            and ignoring (where, reason) evbus_uptime_seconds < 300)
+          or increase(evbus_events_dropped_total{reason!="foreign"}[5m]) > 0
         labels: {severity: page}
         annotations:
           summary: >-
             {{ $labels.bus }} ({{ $labels.instance }}) has lost about {{ printf "%.0f" $value }}
-            events in 5 minutes. Place: {{ $labels.where }}, reason: {{ $labels.reason }}. See
+            events in 5 minutes. Location: {{ $labels.where }}, reason: {{ $labels.reason }}. See
             {{ if eq $labels.where "subscription" }}"A slow subscriber"
             {{- else if eq $labels.reason "refused" }}"Channel permission denied"
             {{- else }}"Events were lost in an outage"{{ end }}.
@@ -45,7 +76,9 @@ groups:
             settings of this bus; see "The outbox is full".
 
       - alert: EvbusGap
-        expr: increase(evbus_gaps_by_cause_total[5m]) > 0
+        expr: >-
+          (evbus_gaps_by_cause_total > 0 and ignoring (cause) evbus_uptime_seconds < 300)
+          or increase(evbus_gaps_by_cause_total[5m]) > 0
         labels: {severity: ticket}
         annotations:
           summary: >-
@@ -57,14 +90,15 @@ groups:
       - alert: EvbusDeadLetters
         expr: >-
           max by (group, type) (evbus_fleet_group_dead_letters) > 0
-          or (increase(evbus_group_settled_total{result="dead"}[5m]) > 0
+          or ((evbus_group_settled_total{result="dead"} > 0 and ignoring (result) evbus_uptime_seconds < 300
+              or increase(evbus_group_settled_total{result="dead"}[5m]) > 0)
             unless on () evbus_fleet_up{source="groups"} == 1)
         labels: {severity: ticket}
         annotations:
           summary: >-
             {{ if $labels.group }}The group {{ $labels.group }} of {{ $labels.type }}
             {{- else }}A group of {{ $labels.bus }} ({{ $labels.instance }}){{ end }} has dead
-            letters. Run "evbus dead list", repair the cause, and then run "evbus dead retry"; see
+            letters. Run "evbus dead list", fix the cause, and then run "evbus dead retry"; see
             evbus_groups(7).
 
       # A thousand events are a long backlog for one group and a short one for another: adjust the number.
@@ -95,6 +129,30 @@ groups:
             The group {{ $labels.group }} has {{ printf "%.0f" $value }} events of type
             {{ $labels.type }} and no live member. Start its workers; see "A group's stream grows".
 
+      # Progress is a handled job or, for members whose counter is not scraped, a decrease of the backlog or of
+      # its age. Jobs that await a retry do not count. Raise the times if a job may run longer than 15 minutes.
+      - alert: EvbusGroupStuck
+        expr: >-
+          max by (group, type) (evbus_fleet_group_oldest_age_seconds or evbus_group_oldest_age_seconds) > 900
+          and on (group, type) (
+            evbus_fleet_group_waiting_events + evbus_fleet_group_in_flight_events > evbus_fleet_group_retrying_events
+            or evbus_group_waiting_events + evbus_group_in_hand_events > evbus_group_retrying_events)
+          unless on (group, type) (
+            increase(evbus_group_handled_total[15m]) > 0
+            or resets(evbus_fleet_group_waiting_events[15m]) > 0
+            or resets(evbus_group_waiting_events[15m]) > 0
+            or resets(evbus_fleet_group_oldest_age_seconds[15m]) > 0
+            or resets(evbus_group_oldest_age_seconds[15m]) > 0
+            or evbus_fleet_group_paused == 1
+            or ALERTS{alertname="EvbusGroupWithoutMembers"})
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            The group {{ $labels.group }} has handled no job of type {{ $labels.type }} for 15 minutes,
+            and its oldest is {{ humanizeDuration $value }} old. Run "evbus groups"; see "A group's
+            stream grows".
+
       - alert: EvbusDurableBehind
         expr: max by (kind, name, pattern) (evbus_fleet_durable_lag_seconds) > 300
         for: 5m
@@ -119,7 +177,9 @@ groups:
             fire. The gateways are down, or their logs say why they cannot read Redis.
 
       - alert: EvbusSubscriptionRefused
-        expr: increase(evbus_subscribe_errors_total{reason="refused"}[5m]) > 0
+        expr: >-
+          (evbus_subscribe_errors_total{reason="refused"} > 0 and ignoring (reason) evbus_uptime_seconds < 300)
+          or increase(evbus_subscribe_errors_total{reason="refused"}[5m]) > 0
         labels: {severity: page}
         annotations:
           summary: >-
@@ -137,7 +197,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: >-
-            Handlers hold the loop of {{ $labels.instance }} for more than a second, again and again,
+            Handlers repeatedly block the loop of {{ $labels.instance }} for more than a second,
             and all its other events wait. The log says "a handler held the loop for". Give these
             handlers deliver=workers; see "Events arrive late".
 

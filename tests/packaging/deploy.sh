@@ -67,6 +67,7 @@ next_steps_exist() { # the sections and commands that the alerts name
     while IFS= read -r name; do
         case $name in
         'evbus '*) eval "$B/$name --help" | grep -qw -e "${name##* }" || { echo "no $name" && bad=1; } ;;
+        Evbus*) grep -q "alert: $name " <<<"$text" || { echo "no alert $name" && bad=1; } ;;
         [A-Z]*) sed -n 's/^### //p' man/evbus_troubleshooting.7.md | grep -qxF -e "$name" ||
             { echo "evbus_troubleshooting(7) has no section \"$name\"" && bad=1; } ;;
         esac
@@ -151,8 +152,8 @@ with evbus.Bus() as bus:
     bus.wait(15)'
 }
 
-job_becomes_a_dead_letter() {
-    "$B/evbus" pub --wait job '{"broken":true}' && until_true grep '^given up' "$work/service.log"
+job_becomes_a_dead_letter() { # five of them also make the subscription fail, which gives that gauge a sample
+    "$B/evbus" pub --wait --count 5 job '{"broken":true}' && until_true grep '^given up' "$work/service.log"
 }
 
 keda_may_fall_back() { # some versions of KEDA reject a fallback if the trigger leaves the metric's type to the default

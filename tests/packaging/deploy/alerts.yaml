@@ -86,17 +86,17 @@ tests:
           - exp_labels: {severity: page, instance: a, bus: shop, where: subscription, reason: full}
             exp_annotations:
               summary: >-
-                shop (a) has lost about 20 events in 5 minutes. Place: subscription, reason: full. See
+                shop (a) has lost about 20 events in 5 minutes. Location: subscription, reason: full. See
                 "A slow subscriber".
           - exp_labels: {severity: page, instance: a, bus: shop, where: redis, reason: refused}
             exp_annotations:
               summary: >-
-                shop (a) has lost about 20 events in 5 minutes. Place: redis, reason: refused. See
+                shop (a) has lost about 20 events in 5 minutes. Location: redis, reason: refused. See
                 "Channel permission denied".
           - exp_labels: {severity: page, instance: a, bus: shop, where: outbox, reason: age}
             exp_annotations:
               summary: >-
-                shop (a) has lost about 20 events in 5 minutes. Place: outbox, reason: age. See
+                shop (a) has lost about 20 events in 5 minutes. Location: outbox, reason: age. See
                 "Events were lost in an outage".
 
   - name: a gap, a dead letter, a refused subscription
@@ -123,6 +123,59 @@ tests:
       - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         eval_time: 6m
         exp_samples: [{labels: '{alertname="EvbusGroupBehind",severity="ticket"}', value: 1}]
+
+  - name: of groups with an old job, only the one without progress or an excuse is stuck
+    interval: 1m
+    input_series:
+      - {series: 'evbus_group_oldest_age_seconds{instance="a",group="stuck",type="t"}', values: 0+60x30}
+      - {series: 'evbus_group_waiting_events{instance="a",group="stuck",type="t"}', values: 3+1x30}
+      - {series: 'evbus_group_in_hand_events{instance="a",group="stuck",type="t"}', values: 1x30}
+      - {series: 'evbus_group_retrying_events{instance="a",group="stuck",type="t"}', values: 0x30}
+      - {series: 'evbus_group_handled_total{instance="a",group="stuck",type="t"}', values: 7x30}
+      - {series: 'evbus_group_oldest_age_seconds{instance="a",group="busy",type="t"}', values: 0+60x30}
+      - {series: 'evbus_group_waiting_events{instance="a",group="busy",type="t"}', values: 3x30}
+      - {series: 'evbus_group_in_hand_events{instance="a",group="busy",type="t"}', values: 1x30}
+      - {series: 'evbus_group_retrying_events{instance="a",group="busy",type="t"}', values: 0x30}
+      - {series: 'evbus_group_handled_total{instance="a",group="busy",type="t"}', values: 0+1x30}
+      - {series: 'evbus_group_oldest_age_seconds{instance="a",group="released",type="t"}', values: 0+60x30}
+      - {series: 'evbus_group_waiting_events{instance="a",group="released",type="t"}', values: 90-1x30}
+      - {series: 'evbus_group_in_hand_events{instance="a",group="released",type="t"}', values: 1x30}
+      - {series: 'evbus_group_retrying_events{instance="a",group="released",type="t"}', values: 0x30}
+      - {series: 'evbus_group_oldest_age_seconds{instance="a",group="retrying",type="t"}', values: 0+60x30}
+      - {series: 'evbus_group_waiting_events{instance="a",group="retrying",type="t"}', values: 3x30}
+      - {series: 'evbus_group_in_hand_events{instance="a",group="retrying",type="t"}', values: 0x30}
+      - {series: 'evbus_group_retrying_events{instance="a",group="retrying",type="t"}', values: 3x30}
+      - {series: 'evbus_group_handled_total{instance="a",group="retrying",type="t"}', values: 7x30}
+      - {series: 'evbus_group_oldest_age_seconds{instance="a",group="paused",type="t"}', values: 0+60x30}
+      - {series: 'evbus_group_waiting_events{instance="a",group="paused",type="t"}', values: 3x30}
+      - {series: 'evbus_group_in_hand_events{instance="a",group="paused",type="t"}', values: 0x30}
+      - {series: 'evbus_group_retrying_events{instance="a",group="paused",type="t"}', values: 0x30}
+      - {series: 'evbus_group_handled_total{instance="a",group="paused",type="t"}', values: 7x30}
+      - {series: 'evbus_fleet_group_paused{instance="g",group="paused",type="t"}', values: 1x30}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 14m, exp_samples: []}
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="EvbusGroupStuck",group="stuck"}', value: 1}]
+
+  - name: handlers fail in a durable, in a group, briefly, and in a released version
+    interval: 1m
+    input_series:
+      - {series: 'evbus_subscription_state{instance="a",state="failing",kind="durable"}', values: 1x10}
+      - {series: 'evbus_subscription_state{instance="b",state="failing",kind="group"}', values: 1x10}
+      - {series: 'evbus_subscription_state{instance="c",state="failing",kind="plain"}', values: _ _ 1 1 stale}
+      - {series: 'evbus_state{instance="a",state="failing"}', values: 1x10}
+      - {series: 'evbus_events_handled_total{instance="a",result="failed"}', values: 0+20x10}
+      - {series: 'evbus_events_handled_total{instance="a",result="ok"}', values: 0+1x10}
+      - {series: 'evbus_events_handled_total{instance="old",result="failed"}', values: 0+20x10}
+      - {series: 'evbus_events_handled_total{instance="old",result="ok"}', values: 0+1x10}
+    promql_expr_test:
+      - expr: count by (instance, severity) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{instance="a",severity="page"}', value: 1}
+          - {labels: '{instance="b",severity="ticket"}', value: 1}
+          - {labels: '{instance="old",severity="page"}', value: 1}
 
   - name: all workers have crashed, and two gateways report the same figures
     interval: 15s
