@@ -99,9 +99,9 @@ LONG_RUN = EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$(($(CPUS) < 8 ? 4 * $(CPUS) : 32))} 
 # and of other event buses; and with the packages for other languages.
 check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-programs $(LONG_TESTS:%=$(B)/%) $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
-	$(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
+	$(B)/incidents $(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
 	@$(BUILT_WITH) $(LONG_RUN) $(NO_REALTIME) tests/run.sh acl coalesce unsharded inside deploy deploy_restart nginx valgrind beside_others beside_dashboard protocol ffi_header \
-	$(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
+	incidents $(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
 	+@$(MAKE_ALL) check-realtime
 
 # What .ci/run leaves out. One after the other, because their tests have deadlines; a failure does not stop the rest.

@@ -56,8 +56,8 @@ understood_with_musl() {
 
 # Where its packages are.
 eslint() {
-    make -s B="$B" "$B"/beside/{peer.mjs,dashboard.mjs,dashboard.ok,eslint.config.mjs} &&
-        (cd "$B/beside" && node_modules/.bin/eslint peer.mjs dashboard.mjs dashboard)
+    make -s B="$B" "$B"/beside/{peer.mjs,dashboard.mjs,incidents.mjs,dashboard.ok,eslint.config.mjs} &&
+        (cd "$B/beside" && node_modules/.bin/eslint peer.mjs dashboard.mjs incidents.mjs dashboard)
 }
 
 # One at a time, for several have the same name. Debian's redis-py has no type information.

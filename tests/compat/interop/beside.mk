@@ -56,6 +56,13 @@ $(BB)/service: tests/compat/interop/service.c $(B)/libevbus.a
 $(B)/beside_dashboard: $(BB)/dashboard.mjs $(B)/evbus-gateway $(B)/evbus $(BB)/service
 	@ln -sf beside/dashboard.mjs $@
 
+# The same incidents in the health report, the metrics and alerts, the tool and the dashboard.
+$(BB)/incidents.mjs: tests/compat/interop/incidents.mjs $(BB)/npm.ok
+	@install -m 755 $< $@
+
+$(B)/incidents: $(BB)/incidents.mjs $(B)/evbus-gateway $(B)/evbus $(BB)/service
+	@ln -sf beside/incidents.mjs $@
+
 check-beside: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(B)/beside_others $(B)/beside_dashboard
 	@$(BUILT_WITH) tests/run.sh beside_others beside_dashboard

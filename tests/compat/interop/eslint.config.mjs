@@ -10,5 +10,5 @@ const page = readable('AbortController', 'AbortSignal', 'document', 'Event', 'fe
 export default [
     js.configs.recommended,
     { files: ['*.mjs'], languageOptions: { globals } },
-    { files: ['dashboard.mjs', 'dashboard/*.js'], languageOptions: { globals: page } }, // the former runs code in pages
+    { files: ['dashboard.mjs', 'incidents.mjs', 'dashboard/*.js'], languageOptions: { globals: page } }, // tests run code in pages
 ];

@@ -4,6 +4,7 @@
  *
  *     publish TYPE DATA                         20 times a second
  *     handle|fail|error|hang PATTERN OPTIONS    fail rejects the event; error returns -1
+ *     once PATTERN OPTIONS                      unsubscribes as soon as it has a backlog
  */
 #include <evbus.h>
 #include <signal.h>
@@ -13,7 +14,12 @@
 
 static int handle(evbus_sub *sub, evbus_event *event, void *user)
 {
-    (void)sub;
+    if (strcmp(user, "once") == 0) {
+        while (evbus_sub_stat(sub, "queued") < 2)
+            usleep(1000);
+        evbus_unsubscribe(sub);
+        return 0;
+    }
     while (strcmp(user, "hang") == 0)
         pause();
     if (strcmp(user, "fail") != 0)
