@@ -145,8 +145,11 @@ async function startService(incident) {
     incident.services.push(Object.assign(child, { port }));
 }
 
+// Each request has its own connection, because the gateway may close an idle one just as it is reused.
 async function get({ port }, path, isJson = false, ms = SOON) {
-    const response = await fetch(`http://127.0.0.1:${port}/${path}`, { signal: AbortSignal.timeout(ms) });
+    const url = `http://127.0.0.1:${port}/${path}`;
+    const response = await fetch(url, { headers: { connection: 'close' }, signal: AbortSignal.timeout(ms) })
+        .catch((error) => { throw new Error(`${url}: ${error.cause ?? error}`); });
     return isJson ? response.json() : response.text();
 }
 
@@ -169,7 +172,10 @@ const views = {
         const text = await get(service, 'metrics');
         return [...stateLabels(text, 'evbus_state'), .../^evbus_healthy\S* 1$/m.test(text) ? [] : ['degraded']];
     },
-    tool: (_, name) => lastColumn(tool('services', '--wait', '500ms'), `${name} `),
+    // A silent service takes the whole wait. If Redis is late too, the tool lists nothing, and has shown no state yet.
+    tool: (_, name, isSilent) => lastColumn(isSilent
+        ? String(spawnSync(built('evbus'), ['services', '--wait', '500ms', '-W', '30s']).stdout)
+        : tool('services', '--wait', '30s'), `${name} `),
     async dashboard(_, name) {
         const rows = page.locator('#services tr').filter({ hasText: new RegExp(`^${name}`) });
         const words = await rows.locator('.badge').allTextContents();
@@ -186,7 +192,7 @@ const subscriptionViews = {
 async function expectViews(all, names, incident, wanted) {
     for (const view of names) {
         await until(`${incident.name} in ${view}`, wanted?.toSorted(), async () => {
-            const words = await all[view](incident.services.at(-1), incident.name);
+            const words = await all[view](incident.services.at(-1), incident.name, incident.isSilent);
             return words && normalize(words);
         });
     }
