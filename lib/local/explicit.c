@@ -84,7 +84,7 @@ static void report_outcome(const struct flight *flight, const char *reason)
     struct evb_metrics *metrics = sub->metrics;
     bool failed = outcome == EVB_ANSWER_FAILED, called = outcome != EVB_ANSWER_NOT_CALLED;
     if (sub->source != EVB_SOURCE_GROUP && failed)
-        evb_sub_count_failure(sub, reason, false);
+        evb_sub_report_failure(sub, reason, false);
     else if (sub->source != EVB_SOURCE_GROUP && !flight->call.is_poll)
         evb_sub_count_outcome(sub, outcome, false);
     if (flight->tracer)

@@ -227,12 +227,45 @@ void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread)
         atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
 }
 
-void evb_sub_count_failure(evbus_sub *sub, const char *reason, bool is_routine)
+int64_t evb_sub_handled(const evbus_sub *sub)
+{
+    return sub->source == EVB_SOURCE_GROUP
+               ? atomic_load(&sub->extra->acked)
+               : atomic_load(&sub->delivered_there) + atomic_load(&sub->delivered_elsewhere);
+}
+
+int64_t evb_sub_successes(const evbus_sub *sub)
+{
+    return evb_sub_handled(sub) + atomic_load(&sub->extra->polled);
+}
+
+/* A success does not reset the run, which keeps this out of the path of successful events. */
+void evb_sub_count_failure(evbus_sub *sub)
+{
+    uint32_t successes = (uint32_t)evb_sub_successes(sub);
+    if (atomic_load(&sub->successes_at_failure) != successes) {
+        atomic_store(&sub->failure_run, 0);
+        atomic_store(&sub->successes_at_failure, successes);
+    }
+    uint8_t run = atomic_load(&sub->failure_run);
+    while (run < UINT8_MAX &&
+           !atomic_compare_exchange_weak(&sub->failure_run, &run, (uint8_t)(run + 1)))
+        continue;
+    atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
+}
+
+int evb_sub_consecutive_failures(const evbus_sub *sub)
+{
+    bool continues = atomic_load(&sub->successes_at_failure) == (uint32_t)evb_sub_successes(sub);
+    return continues ? atomic_load(&sub->failure_run) : 0;
+}
+
+void evb_sub_report_failure(evbus_sub *sub, const char *reason, bool is_routine)
 {
     enum evb_drop_cause cause = sub->queue   ? EVB_DROP_FAILED_IN_QUEUE
                                 : is_routine ? EVB_DROP_JOB_RETRIED
                                              : EVB_DROP_HANDLER_FAILED;
-    atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
+    evb_sub_count_failure(sub);
     /* retrier.c logs its own, and a consumer that gave no reason would learn nothing new. */
     if (sub->extra->retry || (sub->queue && !(reason && reason[0])))
         evb_count(sub->metrics, EVB_COUNT_failed, 1);
@@ -244,7 +277,7 @@ void evb_sub_count_failure(evbus_sub *sub, const char *reason, bool is_routine)
 void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome, bool is_routine)
 {
     if (outcome == EVB_ANSWER_FAILED) {
-        evb_sub_count_failure(sub, NULL, is_routine);
+        evb_sub_report_failure(sub, NULL, is_routine);
     } else if (outcome == EVB_ANSWER_HANDLED) {
         if (sub->source == EVB_SOURCE_GROUP)
             atomic_fetch_add_explicit(&sub->extra->acked, 1, memory_order_relaxed);
