@@ -8,14 +8,13 @@ if 1 + #KEYS + #ARGV > 3999 then
 end
 local redis = (function(real)
   -- Where a command has its only key; others have it in the first place.
-  local places = {TIME = 0, INFO = 0, PUBLISH = 0, SPUBLISH = 0, PUBSUB = 0, XINFO = 2, XGROUP = 2, MEMORY = 2,
-                  XREADGROUP = 7}
+  local places = {TIME = 0, INFO = 0, PUBLISH = 0, SPUBLISH = 0, PUBSUB = 0, XINFO = 2, XGROUP = 2, MEMORY = 2}
   local declared = {}
   for _, key in ipairs(KEYS) do declared[key] = true end
   local function undeclared(name, ...)
-    local place = places[name] or 1
+    local place = name == 'XREADGROUP' and select('#', ...) - 1 or places[name] or 1
     local key = place > 0 and select(place, ...)
-    if name == 'XREADGROUP' and key and select('#', ...) > 8 then
+    if name == 'XREADGROUP' and select(place - 1, ...) ~= 'STREAMS' then
       return name .. ': declared.lua does not know where its keys are'
     end
     for _, other in ipairs(name == 'DEL' and {...} or {}) do
