@@ -71,6 +71,7 @@ struct evb_outbox {
     uint64_t accepted_seq;    /* under the lock of `spool`: the last number assigned */
     atomic_int up;            /* the link is READY */
     struct evb_window window; /* acknowledged events; they yield room to the others */
+    struct evb_shared_position last_stored; /* of the last acknowledged event that has one */
 
     /* loop only */
     struct evb_node node;  /* among the account's */
