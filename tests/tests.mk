@@ -33,7 +33,7 @@ $(UNIT:%=$(B)/%) $(INTEGRATION:%=$(B)/%): $(HARNESS) $(B)/libevbus.a tests/tests
 # These have every script check that it touches only keys that the library declared.
 DECLARED := test_script test_script_trim test_script_letters it_group it_dead it_claim it_leader it_durable it_history_kept it_history_query \
 	it_missing it_replay_last it_group_backlog it_group_retry
-DECLARED += test_script_overdraft it_dedup it_group_fair it_group_figures
+DECLARED += test_script_overdraft it_dedup it_group_fair it_group_figures it_group_start
 $(DECLARED:%=$(B)/%): $(B)/gen/scripts_declared.o
 $(B)/gen/scripts_declared.c: tests/harness/declared.lua $(B)/gen/scripts.c
 	$(call say,GEN)awk -v first=$< -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >$@

@@ -32,7 +32,8 @@ static int check_group(const struct evb_sub_options *options)
         bool given;
         const char *name, *why;
     } others[] = {
-        {options->from, "from", "a group receives only events published after its creation"},
+        {options->from && !strcmp(options->from, "last"), "from=last",
+         "a group starts at one point in the history; use from=all, for example"},
         {options->durable, "durable", "a group already keeps its backlog in Redis"},
         {options->claim, "claim", "a group already delivers each event to one member"},
         {options->leader, "leader", "a group already delivers each event to one member"},

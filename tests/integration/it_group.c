@@ -551,7 +551,7 @@ static const struct {
 } refused[] = {
     {"evbus.gap", "group=g", "never leaves this process"},
     {"job", "group='a b'", "letters, digits"},
-    {"job", "group=g from=all", "from with group"},
+    {"job", "group=g from=last", "from=last with group"},
     {"job", "group=g durable=d", "durable with group"},
     {"job", "group=g scope=redis", "scope with group"},
     {"job", "group=g echo=no", "echo with group"},

@@ -12,4 +12,7 @@ passes() { timeout 250 "$B/$1"; }
 for program in it_durable it_leader it_group_pattern it_coalesce it_poll it_replay it_replay_last; do
     check "$program" passes $program
 done
+for case in redis_starts_last starts_at together trimmed_start; do
+    CK_RUN_CASE=$case check "it_group_start/$case" passes it_group_start
+done
 summary

@@ -18,6 +18,7 @@
 #include "features/group/group_share.h"
 #include "features/group/group_timeout.h"
 #include "features/group/group_trial.h"
+#include "features/replay/replay.h"
 #include "local/call.h"
 #include "local/queue.h"
 #include <evbus.h>
@@ -226,7 +227,8 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
                       "subscription option group: the type is too long for its dead letters (it "
                       "and " EVB_DEAD_SUFFIX " have %d bytes at most)",
                       EVB_TYPE_MAX);
-    if (rc != 0)
+    struct evb_moment from;
+    if (rc != 0 || (rc = evb_replay_read_from(sub, options, &from)) != 0)
         return rc;
     struct evb_member *member = evb_calloc(1, sizeof *member);
     if (!member || !(member->group = evb_strdup(group)) ||
@@ -243,6 +245,8 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
     for (int i = 0; i < EVB_GROUP_LOADS; i++)
         atomic_init(&member->load[i], -1);
     member->sub = sub;
+    member->from = from.ms < 0 ? (struct evb_moment){.kind = EVB_MOMENT_ALL} : from;
+    member->acked = evb_position_load(&member->made_all->redis->outbox.last_stored);
     member->retries = options->retries;
     member->size = member->size_least = options->size;
     evb_prefetch_init(
@@ -442,6 +446,7 @@ void evb_group_on_timer(void *groups)
         if (notes)
             note_totals(group);
         evb_retry_tick(group, now_ms);
+        evb_group_backfill_tick(group, now_ms);
         evb_group_send(group);
         if (!evb_group_is_ready(all))
             continue;
@@ -548,11 +553,13 @@ static void join(struct evb_job *job)
         evb_group_compare_key(group, member->made->key);
     member_drop_made(member);
     member->of = group;
+    /* A group without members gets no heartbeats, and may have been deleted. */
+    member->has_joined = evb_group_stands(group) && !evb_list_empty(&group->members);
     evb_list_push(&group->members, &member->node);
     evb_member_show(member);
     if (evb_group_is_ready(groups_of(part)))
         evb_blocking_open(&groups_of(part)->link);
-    if (!evb_group_stands(group))
+    if (!member->has_joined)
         evb_group_announce_one(group);
     evb_group_go(groups_of(part));
     evb_group_arm(groups_of(part));

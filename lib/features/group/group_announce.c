@@ -1,4 +1,5 @@
-/* group_announce.c - registers a group in Redis, and reports what Redis has lost. Loop only. */
+/* group_announce.c - registers a group in Redis, has it filled from the history, and reports what
+ * Redis has lost. Loop only. */
 #include "features/group/group_announce.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -10,12 +11,15 @@
 #include "features/group/group_reclaim.h"
 #include "features/group/group_retry.h"
 #include "features/group/group_settle.h"
+#include "features/replay/start.h"
 #include <evbus.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 enum { BEATS = 4 }; /* a group outlives at least this many missed heartbeats */
 /* Redis copies the entries that join.lua examines, so they are examined at most this often. */
 enum { EXAMINE_MS = 2000 };
+enum { BACKFILL_WAIT_MOST_MS = 500 };
 
 /* The reply of join.lua. */
 enum {
@@ -30,11 +34,13 @@ enum {
     PENDING,
     AGE_MS,
     PAUSED,
-    HAS_MORE,
+    BACKFILL,
     LOST_AT_MS,
     PURGED,
-    POLICY
+    POLICY,
+    GAP
 };
+enum { BACKFILL_FINISHED, BACKFILL_OUT_OF_BUDGET, BACKFILL_FILLED, BACKFILL_NO_ROOM };
 
 static struct evb_position entry_id(const struct evb_reply *text)
 {
@@ -143,10 +149,125 @@ static void watch_drops(struct evb_group *group, struct evb_position delivered)
     evb_free(name);
 }
 
+/* ---- the start of a new group, and copying from the history ---- */
+
+struct start {
+    const struct evb_member *member; /* NULL: all have joined before, and there is no start */
+    struct evb_position at;
+    bool is_past; /* it precedes the subscription */
+};
+
+/* The server's clock is known only to a few milliseconds. That must not give the group an event
+ * that the program had flushed before it subscribed. */
+static struct start start_of_member(const struct evb_member *member)
+{
+    const struct evb_recovery *recovery = evb_redis_recovery(member->of->all->redis);
+    int64_t created_ms = member->sub->created_ms;
+    struct evb_position asked = evb_start_position(&member->from, created_ms, recovery);
+    struct evb_position now =
+        evb_start_position(&(struct evb_moment){.kind = EVB_MOMENT_NOW}, created_ms, recovery);
+    if (member->of->all->up_ms <= created_ms && evb_position_compare(member->acked, now) > 0)
+        now = member->acked;
+    bool is_past = member->from.kind != EVB_MOMENT_NOW && evb_position_compare(asked, now) < 0;
+    return (struct start){member, is_past ? asked : now, is_past};
+}
+
+/* The earliest among the members that have not joined yet. */
+static struct start start_of(const struct evb_group *group)
+{
+    struct start earliest = {0};
+    EVB_LIST_EACH(&group->members, node) {
+        if (evb_member_at(node)->has_joined)
+            continue;
+        struct start start = start_of_member(evb_member_at(node));
+        if (!earliest.member || evb_position_compare(start.at, earliest.at) < 0)
+            earliest = start;
+    }
+    return earliest;
+}
+
+static void report_uncopied(struct evb_group *group, enum evb_loss cause, const char *reason,
+                            int64_t from_ms, int64_t to_ms)
+{
+    evb_recover_gap(group->all->bus,
+                    &(struct evb_gap){cause, reason, from_ms, to_ms, -1, group->type});
+}
+
+static void note_joined(struct evb_group *group, struct evb_reply *const item[])
+{
+    struct start start = start_of(group);
+    bool is_new = !item[EXISTED]->integer;
+    if (!group->announce.stood_us && start.member && (!is_new || start.is_past))
+        watch_drops(group, entry_id(item[DELIVERED]));
+    if (is_new && start.is_past && !evb_redis_has_history(group->all->redis))
+        report_uncopied(group, EVB_LOSS_REFUSED,
+                        "the history is not kept: evbus_health_json() says why",
+                        (int64_t)start.at.ms, evb_clock_us() / 1000);
+    EVB_LIST_EACH(&group->members, node)
+        evb_member_at(node)->has_joined = true;
+}
+
+/* Any member's progress makes room, so the wait adapts to how often a call finds some. */
+static void continue_backfill(struct evb_group *group, const struct evb_reply *reply)
+{
+    struct evb_group_backfill *backfill = &group->backfill;
+    int64_t result = reply->item[BACKFILL]->integer, waited_ms = backfill->wait_ms;
+    *backfill = (struct evb_group_backfill){0};
+    if (reply->count > GAP) {
+        char *rest;
+        int64_t from_ms = strtoll(reply->item[GAP]->text, &rest, 10);
+        report_uncopied(group, EVB_LOSS_TRIMMED, evb_loss_words(EVB_LOSS_TRIMMED), from_ms,
+                        strtoll(rest, NULL, 10));
+    }
+    if (group->all->phase != EVB_GROUPS_RUNNING || evb_list_empty(&group->members))
+        return;
+    if (result == BACKFILL_FINISHED) {
+        if (waited_ms && group->feed)
+            evb_feed_notice(group->feed);
+    } else if (result == BACKFILL_OUT_OF_BUDGET) {
+        backfill->wait_ms = 1;
+        if (group->announce.calls == 0)
+            evb_group_announce_one(group);
+    } else {
+        int64_t wait_ms = 1 + (result == BACKFILL_FILLED ? waited_ms / 4 : waited_ms * 2);
+        backfill->wait_ms = wait_ms < BACKFILL_WAIT_MOST_MS ? wait_ms : BACKFILL_WAIT_MOST_MS;
+        backfill->at_ms = evb_clock_mono_ms() + backfill->wait_ms;
+        evb_group_wake_at(group->all, backfill->at_ms);
+    }
+}
+
+void evb_group_backfill_tick(struct evb_group *group, int64_t now_ms)
+{
+    if (group->backfill.at_ms > now_ms) {
+        evb_group_wake_at(group->all, group->backfill.at_ms);
+    } else if (group->backfill.at_ms) {
+        group->backfill.at_ms = 0;
+        if (group->announce.calls == 0 && group->all->phase == EVB_GROUPS_RUNNING)
+            evb_group_announce_one(group);
+    }
+}
+
+static void add_history(const struct evb_group *group, struct evb_args *args)
+{
+    char *const *keys = group->all->wire.stream->keys;
+    char at[EVB_POSITION_TEXT] = "";
+    struct start start = start_of(group);
+    if (start.member)
+        evb_position_write(start.at, at);
+    if (!group->feed)
+        EVB_WORDS(&args->keys, keys[EVB_KEY_STATE]);
+    EVB_WORDS(&args->keys, keys[EVB_KEY_STREAM]);
+    EVB_WORDS(&args->values, group->name.epoch, at, start.is_past ? "1" : "0");
+    if (group->feed)
+        EVB_WORDS(&args->values, group->all->part->prefix, group->feed->option);
+}
+
+/* ---- the heartbeat ---- */
+
 static void stand(struct evb_group *group, const struct evb_reply *reply)
 {
     struct evb_reply *const *item = reply->item;
-    if (reply->count > POLICY)
+    if (reply->count > POLICY && item[POLICY]->length > 0)
         evb_recover_warn_of_eviction(group->all->bus, item[POLICY]->text);
     evb_group_set_paused(group, item[PAUSED]->integer == 1);
     struct evb_position purged = entry_id(item[PURGED]);
@@ -158,8 +279,7 @@ static void stand(struct evb_group *group, const struct evb_reply *reply)
     bool has_unread = waiting < 0 || waiting + item[IN_FLIGHT]->integer > pending;
     if (pending > 0) /* jobs that await a retry are pending, too */
         evb_retry_expect(group, 0);
-    if (!group->announce.stood_us && item[EXISTED]->integer && !evb_list_empty(&group->members))
-        watch_drops(group, entry_id(item[DELIVERED]));
+    note_joined(group, item);
     group->announce.stood_us = evb_clock_us();
     memcpy(group->name.epoch, group->all->wire.stream->facts.epoch, sizeof group->name.epoch);
     evb_grouped_add(evb_redis_groups(group->all->redis), group->name.channel, group->name.group);
@@ -179,8 +299,7 @@ static void stand(struct evb_group *group, const struct evb_reply *reply)
         if (group->feed)
             evb_feed_beat(group->feed);
     }
-    if (item[HAS_MORE]->integer == 1 && group->all->phase == EVB_GROUPS_RUNNING)
-        evb_group_announce_one(group);
+    continue_backfill(group, reply);
 }
 
 static void on_announced(const struct evb_reply *reply, void *user)
@@ -189,7 +308,7 @@ static void on_announced(const struct evb_reply *reply, void *user)
     group->announce.calls--;
     if (!reply)
         return;
-    if (evb_reply_fits(reply, "[::$$$::::::::$|$]"))
+    if (evb_reply_fits(reply, "[::$$$::::::::$|$$]"))
         stand(group, reply);
     else
         evb_group_error(group, "the group",
@@ -223,11 +342,8 @@ static void call_member(struct evb_group *group)
               EVB_NUMBER(beats_ms + 60000), wire->consumer, newest, group->feed ? "pattern" : "",
               group->announce.has_new_loss ? "1" : "0");
     group->announce.has_new_loss = false;
-    if (name->epoch[0] && evb_stream_is_on(wire->stream)) { /* a lost group can be refilled */
-        if (!group->feed)
-            EVB_WORDS(&args.keys, keys[EVB_KEY_STATE], keys[EVB_KEY_STREAM]);
-        EVB_WORDS(&args.values, name->epoch);
-    }
+    if (evb_stream_is_on(wire->stream))
+        add_history(group, &args);
     group->announce.calls += evb_group_run(group, EVB_SCRIPT_MEMBER, &args, on_announced);
 }
 

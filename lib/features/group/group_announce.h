@@ -7,6 +7,8 @@
 void evb_group_set_paused(struct evb_group *group, bool paused);
 void evb_group_announce_one(struct evb_group *group);
 void evb_group_announce_all(struct evb_groups *all);
+/* Continues copying from the history, if that waits for room in the group. */
+void evb_group_backfill_tick(struct evb_group *group, int64_t now_ms);
 /* Records an entry that this bus has read. If Redis later neither has it nor counts it as
  * delivered, Redis was rolled back. */
 void evb_group_note_entry(struct evb_group *group, const struct evb_reply *entry);

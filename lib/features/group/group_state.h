@@ -8,6 +8,7 @@
 #include "base/prefetch.h"
 #include "base/timer.h"
 #include "bus/subscribe.h"
+#include "config/moment.h"
 #include "features/features.h"
 #include "redis/side/blocking.h"
 #include "features/group/group_batch.h"
@@ -43,9 +44,12 @@ struct evb_member { /* the group state of one subscription */
     evbus_sub *sub; /* borrowed: it owns this struct */
     char *group;    /* owned: the group's name */
     int64_t retries;
-    int64_t size_least; /* the option `size`, or its default */
-    bool by_hand;       /* pull queue: only evbus_event_ack() acknowledges */
-    int64_t timeout_ms; /* 0: none */
+    int64_t size_least;     /* the option `size`, or its default */
+    bool by_hand;           /* pull queue: only evbus_event_ack() acknowledges */
+    int64_t timeout_ms;     /* 0: none */
+    struct evb_moment from; /* where a group that it creates starts */
+    struct evb_position
+        acked; /* of the bus's last event that Redis had stored when it subscribed */
     struct evb_job job;
     /* Owned until the member joins. Allocated in advance in case it is the first member, so that
      * joining cannot run out of memory. */
@@ -55,6 +59,7 @@ struct evb_member { /* the group state of one subscription */
     /* loop only */
     struct evb_group *of; /* NULL: it has not joined, or has left */
     struct evb_node node; /* in the group's members; the group then holds a reference to `sub` */
+    bool has_joined;      /* it has found the group in Redis, so `from` no longer applies */
     int64_t in_hand;
     struct evb_prefetch window;
     int64_t size;     /* the limit of `in_hand`: `size_least`, or the window if that is larger */
@@ -134,6 +139,11 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     struct evb_position lost;      /* the last entry whose loss it has reported */
     bool has_new_loss;             /* the next beat records its time in Redis */
     int64_t examine_at_ms;         /* monotonic: when a beat next examines undelivered entries */
+};
+
+struct evb_group_backfill { /* group_announce.c: join.lua copies events from the history */
+    int64_t wait_ms;        /* between calls while the group has no room; 0: nothing is copied */
+    int64_t at_ms;          /* monotonic: the next of these calls; 0: none is planned */
 };
 
 struct evb_group_reading { /* group_read.c */
@@ -235,6 +245,7 @@ struct evb_group {        /* one for each pair of type and group name */
     struct evb_node members;
 
     struct evb_group_announcement announce;
+    struct evb_group_backfill backfill;
     struct evb_group_reading read;
     struct evb_group_scan scan;
     struct evb_group_takeover takeover;

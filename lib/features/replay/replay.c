@@ -664,7 +664,7 @@ static bool may_lag(const evbus_sub *sub, const struct evb_sub_options *options)
 {
     const struct evbus *bus = sub->keeper;
     return bus->keeps_history && sub->full == EVB_FULL_LAG && sub->deliver != EVB_DELIVER_INLINE &&
-           options->scope != EVB_SCOPE_LOCAL && !options->group;
+           options->scope != EVB_SCOPE_LOCAL;
 }
 
 static void on_missed(const evbus_sub *sub, const struct evb_gap *gap)
@@ -749,6 +749,8 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     struct evb_partition *part = evb_partition_of_pattern(bus->partition, pattern, strlen(pattern));
     struct evb_moment from;
     if (evb_replay_of(sub)) /* already attached by evb_replay_attach_paused() */
+        return 0;
+    if (options->group) /* `from` applies to the group */
         return 0;
     if (options->resumable)
         return attach_resumable(sub, options, part);

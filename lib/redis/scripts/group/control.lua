@@ -15,7 +15,7 @@
 --@include group/includes/consumers.lua
 local registry, stream, line, feed, retries, reasons = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[5], KEYS[6]
 local channel, name, buses, command, argument = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
-local paused, limit = fields_of_group(name, channel)
+local paused, limit, missed = fields_of_group(name, channel)
 
 local function set(field, value)
   if redis.call('HGET', registry, field) == value then return 0 end
@@ -46,6 +46,15 @@ local function delete(all, others)
   return {events, ''}
 end
 
+-- Events that are still to be copied from the history (backfill.lua) are purged too. A pattern group's later events
+-- are only there, so its copy continues from now.
+local function skip_backfill(is_pattern)
+  local rest = string.match(redis.call('HGET', registry, missed) or '', '^%S+( .*)$')
+  if not rest then return end
+  --@include includes/now.lua
+  set(missed, is_pattern and whole(now) .. '-0' .. rest)
+end
+
 local others, exists = other_groups(registry, name, channel)
 if not exists then return {-1, ''} end
 allow_oom(registry)
@@ -55,5 +64,6 @@ local all = consumers(stream)
 if all and all.err then error(all.err, 0) end
 if command == 'delete' then return delete(all or {}, others) end
 local is_pattern = ARGV[7] == 'pattern'
+if ARGV[6] == '' then skip_backfill(is_pattern) end
 --@include group/includes/purge.lua
 return purge(ARGV[6], all)

@@ -143,6 +143,9 @@ end
 
 -- Redis has lost the group. join.lua sets its position, because it knows what the group has missed (backfill.lua).
 if not saved.at and not select(2, other_groups(registry, name, prefix .. pattern)) then return {0, last, 0, lease} end
+-- join.lua is still copying the events since the group's start.
+local _, _, copying = fields_of_group(name, prefix .. pattern)
+if not group.skipped and redis.call('HGET', registry, copying) then return {0, group.at, 0, lease} end
 
 local is_full = is_oom(redis.pcall('HSETNX', state, 'at', group.at))
 if is_full then allow_oom(state) end

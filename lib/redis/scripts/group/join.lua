@@ -1,16 +1,18 @@
 -- A member's heartbeat: registers its group, creates the group's stream, and reports on it.
 --
 -- KEYS   registry, stream, the member's own stream that wakes it; for a pattern group its line (line.lua), the
---        history's state and its own state; for another, optionally the history's state and stream (backfill.lua)
+--        history's state and its own state. If the member has a history (backfill.lua), they are followed by its
+--        state, unless the group has a pattern, and its stream
 -- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
 --        the member's own stream (ms), the member's name, the newest entry that it knows of or "" (no
---        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call; for backfill.lua the
---        epoch of the history in which it last saw the group
+--        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call. If it has a history:
+--        the epoch of the one in which it last saw the group or "", the position after which a new group starts
+--        or "", 1 if that precedes the subscription, and for a pattern group the channel prefix and its key option
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
---        pending, age (figures.lua), 1: the group is paused, 1: the member is to call again at once, the time of the
---        last loss or 0, the mark of a purge (purge_mark.lua) or "0-0"}, and in a bus's first call the maxmemory-policy
---        if it lets Redis evict keys
+--        pending, age (figures.lua), 1: the group is paused, the result of continue_backfill(), the time of the
+--        last loss or 0, the mark of a purge (purge_mark.lua) or "0-0"}; then in a bus's first call the
+--        maxmemory-policy if it lets Redis evict keys, or ""; then the gap of backfill.lua, if any
 --
 -- A guest puts "?" before a lifetime that is only its default.
 --
@@ -19,7 +21,8 @@
 
 local registry, stream, bell = KEYS[1], KEYS[2], KEYS[3]
 local channel, name, lifetime, publishers, bell_ttl, member = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
-local known_entry, line, known_epoch = ARGV[7], ARGV[8] == 'pattern' and KEYS[4] or nil, ARGV[10]
+local known_entry, line, has_history = ARGV[7], ARGV[8] == 'pattern' and KEYS[4] or nil, ARGV[10]
+local known_epoch, start = ARGV[10] ~= '' and ARGV[10], ARGV[11] ~= '' and ARGV[11]
 
 -- The second list is what publishers need to reach the group.
 --@include includes/acl.lua
@@ -45,7 +48,7 @@ if refusal then return refusal end
 --@include group/includes/downtime.lua
 --@include includes/eviction.lua
 --@include group/includes/purge_mark.lua
-local paused, _, missed, lost, removed, ttl, begun = fields_of_group(name, channel)
+local paused, limit, missed, lost, removed, ttl, begun = fields_of_group(name, channel)
 
 -- A guest's default yields to the stored group.ttl. Earlier releases store none, so the end is never brought forward.
 local function end_of_group(till)
@@ -61,7 +64,9 @@ end
 local function register()
   local groups, till = other_groups(registry, name, channel)
   if not till then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
-  if not till and not known_epoch then redis.call('HSET', registry, begun, whole(now)) end -- else it is refilled
+  if not till and (start or not known_epoch) then -- else it is refilled
+    redis.call('HSET', registry, begun, whole(start and math.min(now, time_of(start)) or now))
+  end
   groups[#groups + 1] = name .. '=' .. whole(end_of_group(till))
   redis.call('HSET', registry, '', '1', channel, table.concat(groups, ' '))
   return till ~= false
@@ -78,20 +83,21 @@ local function is_lost(id, delivered, newest)
       is_after(id, redis.call('HGET', registry, removed) or '0-0')
 end
 
-local is_full = known_epoch and redis.call('HGET', registry, missed) and
-    is_oom(redis.pcall('HSETNX', registry, '', '1'))
+local is_copying = has_history and redis.call('HGET', registry, missed)
+local is_full = (is_copying or start) and is_oom(redis.pcall('HSETNX', registry, '', '1'))
 allow_oom(registry)
 discount_downtime(registry, tonumber(bell_ttl))
-local existed, has_more = register(), false
+local existed, copied, gap = register(), 0, nil
 -- The group starts at the stream's beginning, because publishers may have been there first.
 local created = redis.pcall('XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM')
 if created.err and not string.find(created.err, 'BUSYGROUP') then return created end
-if known_epoch then
+if is_copying or has_history and not existed then
+  local is_paced, prefix, key_option = ARGV[12] == '1', ARGV[13], ARGV[14]
   --@include group/includes/backfill.lua
   if not existed and not created.err then begin_backfill() end
-  has_more = continue_backfill()
+  copied = continue_backfill()
 end
--- A new pattern group starts here, and not at the first call of feed.lua: the member's own events may precede that.
+-- Any other new pattern group starts here, and not at the first call of feed.lua: its member's events may precede that.
 if line and not existed then redis.pcall('HSETNX', KEYS[6], 'at', redis.pcall('HGET', KEYS[5], 'last') or '0-0') end
 local is_first_call = not redis.pcall('XGROUP', 'CREATE', bell, 'evbus', '$', 'MKSTREAM').err
 redis.call('PEXPIRE', bell, bell_ttl)
@@ -105,10 +111,10 @@ local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, lin
 local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
     redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
 local newest = last_entry and last_entry[1] or delivered
-if ARGV[9] == '1' or existed and not created.err then redis.call('HSET', registry, lost, whole(now)) end
+if ARGV[9] == '1' or gap or existed and not created.err then redis.call('HSET', registry, lost, whole(now)) end
 local is_paused, lost_at = unpack(redis.call('HMGET', registry, paused, lost))
 return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
         is_lost(known_entry, delivered, newest) and known_entry or '0-0',
         counts.waiting, counts.in_flight, counts.retrying, counts.pending, counts.age,
-        is_paused and 1 or 0, has_more and 1 or 0, tonumber(lost_at) or 0, purge_mark(all) or '0-0',
-        is_first_call and evicting_policy() or nil}
+        is_paused and 1 or 0, copied, tonumber(lost_at) or 0, purge_mark(all) or '0-0',
+        is_first_call and evicting_policy() or gap and '' or nil, gap}

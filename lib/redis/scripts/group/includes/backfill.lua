@@ -1,51 +1,161 @@
--- The part of join.lua that gives a group the events which Redis stored after it had lost all its
--- data, and before a member registered the group again.
+-- The part of join.lua that gives a group the events which Redis stored before the group was registered: those after
+-- the start that its first member asks for, or all of a history that has replaced the one that the member knew.
 --
--- begin_backfill(): the group was missing. If the member knew another history, the group lacks all
--- that this one has so far. A pattern group only needs its position (position.lua). For any other,
--- the registry's field `missed` holds "FROM TO", the positions between which events are to be copied.
--- continue_backfill(): copies as many as the budget allows. Returns whether to call again at once.
+-- The registry's field `missed` holds "FROM TO", the positions between which events are still to be copied. A pattern
+-- group normally needs only its position (position.lua), from which any bus feeds it.
 --
---@reads KEYS, channel, is_full, known_epoch, line, missed, registry, stream
+-- A start before the subscription may select far more than the group could hold. The field is then "FROM TO paced",
+-- which earlier releases ignore, and members copy only as fast as they handle the jobs. A pattern group is neither
+-- listed for publishers nor fed until that copy has reached the end of the history, which keeps its order.
+--
+-- begin_backfill(): the group was missing.
+-- continue_backfill(): copies as many as the budget and the pace allow. Returns one of the four results below.
+-- gap: the two times between which the history lacks events that were to be copied, or nil.
+--
+--@reads KEYS, channel, consumers, figures, has_group, is_full, is_paced, key_option, known_epoch, limit, line, missed
+--@reads name, prefix, registry, start, stream, whole
+--@assigns gap
 
 --@include includes/budget.lua
 --@include includes/unfold.lua
-local state, history_or_feed = KEYS[#KEYS - 1], KEYS[#KEYS]
+--@include group/includes/line.lua
+--@include group/includes/patterns.lua
+local FINISHED, OUT_OF_BUDGET, FILLED, NO_ROOM = 0, 1, 2, 3
+local WINDOW, WINDOW_BYTES = 512, 4194304 -- of waiting jobs
+local state, history = KEYS[line and 5 or 4], KEYS[#KEYS]
+local epoch, last, gone, large = unpack(redis.call('HMGET', state, 'epoch', 'last', 'gone', 'large'))
+local group = line and new_group(registry, name, prefix, string.sub(channel, #prefix + 1))
 
-local function begin_backfill()
-  local epoch, last = unpack(redis.call('HMGET', state, 'epoch', 'last'))
-  if not last or epoch == known_epoch then return end
-  if line then
-    redis.call('HSETNX', history_or_feed, 'at', '0-0')
-  else
-    redis.call('HSET', registry, missed, '0-0 ' .. last)
-  end
+local function note_gap(from, to) gap = whole(time_of(gap or from)) .. ' ' .. whole(time_of(to)) end
+local function number_before(entry) return number_of(entry[1]) - (entry[2][HISTORY.count] or 1) end
+local function position_before(entry) return whole(time_of(entry[1])) .. '-' .. whole(number_before(entry)) end
+local function is_inside(position, entry)
+  return time_of(position) == time_of(entry[1]) and number_of(position) > number_before(entry)
 end
 
-local function copy(entry)
-  local id, event = entry[1], entry[2][HISTORY.event] or ''
-  budget = budget - 512 - #event
-  if entry[2][HISTORY.channel] ~= channel then return end
-  for _, one in ipairs(entry[2][HISTORY.count] and unfold(id, event, 0, math.huge) or {{id, event}}) do
-    redis.call('XADD', stream, '*', 'e', one[2])
+-- A position with the number 0 is only a time. Returns the equivalent one with its number, which reveals later gaps.
+local function locate(position)
+  if not is_after(last, position) then return last end
+  local entry = redis.call('XRANGE', history, '(' .. position, '+', 'COUNT', 1)[1]
+  if entry and is_inside(position, entry) then return position end
+  local oldest = redis.call('XRANGE', history, '-', '+', 'COUNT', 1)[1]
+  if oldest and not is_after(oldest[1], position) then
+    return redis.call('XREVRANGE', history, position, '-', 'COUNT', 1)[1][1]
+  end
+  local found = entry and position_before(entry) or last
+  local newest_trimmed = gone and number_of(gone) == number_of(found) and gone or found
+  if position ~= '0-0' and number_of(position) ~= number_of(found) and is_after(newest_trimmed, position) then
+    note_gap(position, found)
+  end
+  return found
+end
+
+-- A deleted group of the same name may still be listed.
+local function unlist()
+  local list, kept = redis.call('HGET', registry, '(patterns)') or '', ''
+  for row in string.gmatch(list, '[^\n]*\n') do
+    local other, _, other_prefix, pattern = listed_groups(row)()
+    if other ~= name or other_prefix .. pattern ~= channel then kept = kept .. row end
+  end
+  if kept == list then return end
+  if kept == '' then return redis.call('HDEL', registry, '(patterns)') end
+  redis.call('HSET', registry, '(patterns)', kept)
+end
+
+local function begin_backfill()
+  local is_refill = known_epoch and epoch ~= known_epoch
+  if not last or not (is_refill or start) or group and redis.call('HGET', group.state, 'at') then return end
+  local from = is_refill and '0-0' or locate(start)
+  local pace = is_paced and not is_refill and ' paced' or ''
+  if group then redis.call('HSET', group.state, 'at', from) end
+  if from == last or group and pace == '' then return end
+  redis.call('HSET', registry, missed, from .. ' ' .. last .. pace)
+  if not group then return end
+  redis.call('HSET', group.state, 'key', (string.gsub(key_option == '' and 'none' or key_option, '^%a+', string.lower)))
+  unlist()
+end
+
+-- Returns how many jobs a paced copy may add, and how many are waiting. Half of a backlog limit is left to publishers.
+local function measure_room()
+  local counts = figures(stream, redis.call('XLEN', stream), consumers(stream, redis.call), line)
+  local half_limit = math.ceil((redis.call('HGET', registry, limit) or math.huge) / 2)
+  local most = math.min(WINDOW + 2 * counts.in_flight, half_limit)
+  local room = most - counts.waiting - counts.in_flight
+  return (counts.waiting == 0 or room >= most / 8) and room or 0, counts.waiting
+end
+
+local at, room, waiting = nil, math.huge, nil
+
+local function add_job(from_channel, job)
+  if room <= 0 or waiting and waiting * #job[2] > WINDOW_BYTES then return false end
+  if group then
+    budget = budget - 2048 - 48 * deliver(group, from_channel, {job})
+  else
+    redis.call('XADD', stream, '*', 'e', job[2])
     budget = budget - 512
   end
+  at, room, waiting = job[1], room - 1, waiting and waiting + 1
+  return true
+end
+
+-- Returns false if the group has no room for all events of the entry.
+local function copy_entry(entry)
+  local id, from_channel, event = entry[1], entry[2][HISTORY.channel] or '', entry[2][HISTORY.event] or ''
+  if number_of(at) ~= number_before(entry) and at ~= '0-0' and not is_inside(at, entry) then
+    note_gap(at, id)
+    at = position_before(entry)
+  end
+  budget = budget - 512 - #event
+  if group and matches(prefix, group.pattern, from_channel) or from_channel == channel then
+    local jobs = entry[2][HISTORY.count] and unfold(id, event, number_of(at) + 1, math.huge) or {{id, event}}
+    for _, job in ipairs(jobs) do
+      if not add_job(from_channel, job) then return false end
+    end
+  end
+  at = id
+  return true
+end
+
+local function copy_until(to)
+  local page, room_before = tonumber(large or 0) > number_of(at) and 1 or 16, room
+  while is_after(to, at) do
+    if budget <= 0 then return OUT_OF_BUDGET end
+    local entries = redis.call('XRANGE', history, '(' .. at, to, 'COUNT', page)
+    if #entries == 0 then
+      note_gap(at, to)
+      at = to
+    end
+    for _, entry in ipairs(entries) do
+      if not copy_entry(entry) then return room < room_before and FILLED or NO_ROOM end
+    end
+  end
+  return FINISHED
+end
+
+local function finish()
+  redis.call('HDEL', registry, missed)
+  return FINISHED
 end
 
 local function continue_backfill()
-  local from, to = string.match(redis.call('HGET', registry, missed) or '', '^(%d+%-%d+) (%d+%-%d+)$')
-  -- A full Redis gets more copies only when the members have handled the last ones.
-  if not from or is_full and redis.call('XLEN', stream) > 0 then return false end
-  local page = redis.call('HGET', state, 'large') and 1 or 16
-  while budget > 0 do
-    local entries = redis.call('XRANGE', history_or_feed, '(' .. from, to, 'COUNT', page)
-    for _, entry in ipairs(entries) do copy(entry) end
-    from = #entries == page and entries[page][1] or to
-    if from == to then
-      redis.call('HDEL', registry, missed)
-      return false
-    end
+  local from, to, pace = string.match(redis.call('HGET', registry, missed) or '', '^(%d+%-%d+) (%d+%-%d+)(.*)$')
+  if not from then return FINISHED end
+  at = from
+  if group then
+    -- A member of an earlier release lists the group, which sets `skipped`, and it is then fed as usual.
+    if not (last and load_group(registry, group)) or group.skipped then return finish() end
+    at, to = is_after(from, group.at) and locate(from) or group.at, last -- control.lua moves FROM ahead
   end
-  redis.call('HSET', registry, missed, from .. ' ' .. to)
-  return true
+  if pace ~= '' then room, waiting = measure_room() end
+  -- A full Redis gets more copies only when the members have handled the last ones.
+  if room <= 0 or is_full and redis.call('XLEN', stream) > 0 then return NO_ROOM end
+  local worked, result = pcall(copy_until, to)
+  if group then
+    if group.at ~= at then move(group, at) end
+    redis.call('HSET', group.state, 'at', group.at, 'base', whole(group.base))
+  end
+  if result == FINISHED then return finish() end
+  redis.call('HSET', registry, missed, at .. ' ' .. to .. pace)
+  if not worked then error(result, 0) end
+  return result
 end

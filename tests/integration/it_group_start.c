@@ -1,0 +1,569 @@
+/* it_group_start.c - where a new group starts: at the subscribe call, or earlier with from=. */
+#include "harness/bus.h"
+#include "harness/cluster.h"
+#include "harness/peer.h"
+#include "harness/recorder.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 30000, KEYS = 10, WINDOW = 512 };
+
+#define REGISTRY "evbus:group:{0}"
+#define HISTORY  "evbus:history:{0}"
+
+static const struct kind {
+    const char *pattern, *options, *coalesce;
+    bool is_ordered;
+} kinds[] = {
+    {"job.run", "", "no", false},
+    {"job.*", "key=attr:customer", "no", true},
+    {"job.run", "", "yes", false},
+    {"job.*", "key=attr:customer", "yes", true},
+};
+enum { KINDS = sizeof kinds / sizeof kinds[0], PLAIN_KINDS = 2 };
+
+static const struct kind *kind;
+static struct server *server;
+static evbus *publisher, *worker;
+static struct recorder handled;
+static int published[KEYS], total;
+static atomic_int gaps;
+static char gap_cause[32];
+
+static int note_gap(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    snprintf(gap_cause, sizeof gap_cause, "%s", evbus_event_field(event, "cause"));
+    atomic_fetch_add(&gaps, 1);
+    return 0;
+}
+
+/* Heartbeats are rare, so that copying cannot depend on them. */
+static evbus *open_bus(const char *url, const char *sharding, const char *setting,
+                       const char *value)
+{
+    evbus *bus =
+        bus_with("redis.url", url, "cluster.sharding", sharding, "redis.ping.interval", "1m",
+                 "group.reclaim", "1h", "publish.coalesce", kind->coalesce, setting, value, NULL);
+    bus_subscribe(bus, "evbus.gap", NULL, note_gap, NULL);
+    return bus;
+}
+
+static evbus *open_connected(const char *setting, const char *value)
+{
+    evbus *bus = open_bus(server->url, server_sharding(), setting, value);
+    expect_connected(bus, SOON);
+    return bus;
+}
+
+static void reset(int which)
+{
+    kind = &kinds[which];
+    recorder_init(&handled);
+    memset(published, 0, sizeof published);
+    total = 0;
+    atomic_store(&gaps, 0);
+}
+
+static void begin(int which)
+{
+    reset(which);
+    server = server_start(NULL);
+    publisher = open_connected(NULL, NULL);
+    worker = open_connected(NULL, NULL);
+}
+
+static void end(void)
+{
+    bus_end(worker);
+    bus_end(publisher);
+    server_free(server);
+    server = NULL;
+    recorder_fini(&handled);
+}
+
+/* Events of another type come in between. */
+static void publish_from(evbus *bus, int count, int padding)
+{
+    for (int i = 0; i < count; i++) {
+        char customer[12];
+        int key = total++ % KEYS;
+        evbus_event *event = event_numbered("job.run", key, ++published[key], padding);
+        snprintf(customer, sizeof customer, "%d", key);
+        ck_assert_int_eq(evbus_event_set_attr(event, "customer", customer), 0);
+        ck_assert_msg(evbus_publish_event(bus, event, 0) > 0, "%s", evbus_last_error());
+        evbus_event_unref(event);
+        if (total % 50 == 1)
+            ck_assert_int_gt(bus_publish(bus, "other", "{}"), 0);
+        if (i % 5000 == 4999 || i == count - 1)
+            ck_assert_msg(evbus_flush(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    }
+}
+
+static void publish(int count)
+{
+    publish_from(publisher, count, 0);
+}
+
+static evbus_sub *subscribe(evbus *bus, const char *more)
+{
+    char options[200];
+    snprintf(options, sizeof options, "group=g %s %s", kind->options, more);
+    return bus_subscribe(bus, kind->pattern, options, recorder_handle, &handled);
+}
+
+static evbus_sub *await_joined(evbus_sub *sub)
+{
+    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    return sub;
+}
+
+static evbus_sub *join(evbus *bus, const char *more)
+{
+    return await_joined(subscribe(bus, more));
+}
+
+static long long backlog(void)
+{
+    long long entries =
+        server_command(server, "XLEN " REGISTRY ":g:evbus:events:%s", kind->pattern);
+    long long rows =
+        server_command(server, "ZCARD evbus:line:{0}:g:evbus:events:%s", kind->pattern);
+    return entries > rows ? entries : rows;
+}
+
+static bool is_copying(void)
+{
+    char field[80];
+    snprintf(field, sizeof field, "(missed) g:evbus:events:%s", kind->pattern);
+    return server_command(server, "HEXISTS " REGISTRY " %s", field) == 1;
+}
+
+/* Waits for as long as the members make progress. */
+static void await_handled(long count)
+{
+    struct wait wait = wait_for(SOON);
+    for (long seen = 0, now; (now = recorder_received(&handled)) < count; seen = now) {
+        if (now > seen)
+            wait = wait_for(SOON);
+        if (!wait_more(&wait))
+            ck_abort_msg("%ld of %ld events were handled", now, count);
+    }
+}
+
+static void await_drained(void)
+{
+    for (struct wait wait = wait_for(SOON); server && (is_copying() || backlog() > 0);)
+        ck_assert_msg(wait_more(&wait), "%lld jobs are left", backlog());
+}
+
+/* All events but the first `skipped` were handled once. */
+static void expect_all_but(int skipped)
+{
+    await_handled(total - skipped);
+    await_drained();
+    ck_assert_int_eq(recorder_received(&handled), total - skipped);
+    ck_assert_int_eq(handled.doubled + handled.foreign, 0);
+    for (int i = skipped; i < total; i++)
+        if (!recorder_has(&handled, i % KEYS, i / KEYS + 1))
+            ck_abort_msg("event %d was not handled", i);
+    if (kind->is_ordered)
+        ck_assert_int_eq(handled.reordered, 0);
+}
+
+static void expect_all_without_gap(int skipped)
+{
+    expect_all_but(skipped);
+    ck_assert_int_eq(atomic_load(&gaps), 0);
+}
+
+static void last_position(char out[64])
+{
+    char *text = server_text(server, "HGET " HISTORY ":state last");
+    snprintf(out, 64, "%.*s", (int)strcspn(text, "\n"), text);
+    free(text);
+}
+
+/* Creates the group with a member that takes one job and keeps it. */
+static struct peer *start_stuck_member(void)
+{
+    struct peer *peer = peer_start(server, "redis.ping.interval=1m group.reclaim=1h "
+                                           "group.consumer=stuck");
+    peer_ask(peer, "hang %s group=g from=all deliver=workers size=1 %s", kind->pattern,
+             kind->options);
+    peer_ask(peer, "waited %d", suite_patience(SOON));
+    return peer;
+}
+
+/* The successor has the same consumer name, and so gets the killed member's job at once. */
+static void replace_stuck_member(struct peer *peer)
+{
+    peer_kill(peer);
+    bus_end(worker);
+    worker = open_connected("group.consumer", "stuck");
+    join(worker, "");
+}
+
+/* ---- at the subscribe call ---- */
+
+START_TEST(redis_starts_last)
+{
+    reset(_i);
+    server = server_plan(false, NULL);
+    worker = server_bus(server, "reconnect.backoff", "1h", "reconnect.backoff.max", "1h", NULL);
+    bus_subscribe(worker, "evbus.gap", NULL, note_gap, NULL);
+    subscribe(worker, "");
+    expect_mode(worker, EVBUS_MODE_DEGRADED, SOON);
+    server_run(server);
+    publisher = open_connected(NULL, NULL);
+    publish(3000);
+    evbus_reconnect(worker);
+    publish(100);
+    expect_all_without_gap(0);
+    end();
+}
+END_TEST
+
+START_TEST(flushed_events_precede_the_start)
+{
+    begin(_i);
+    publish_from(worker, 20, 0);
+    subscribe(worker, "");
+    publish(20);
+    expect_all_without_gap(20);
+    end();
+}
+END_TEST
+
+START_TEST(without_history_nothing_is_copied)
+{
+    begin(0);
+    bus_end(worker);
+    worker = open_connected("history.enabled", "no");
+    ck_assert_ptr_null(evbus_subscribe(worker, "job.run", "group=g from=all", note_gap, NULL));
+    ck_assert_int_eq(evbus_last_code(), EVBUS_ENOTSUP);
+    publish(20);
+    join(worker, "");
+    publish(20);
+    expect_all_without_gap(20);
+    end();
+}
+END_TEST
+
+/* ---- in the past ---- */
+
+static const struct {
+    const char *from; /* NULL: the position of the 25th event */
+    int skipped;
+} starts[] = {{"all", 0}, {"1h", 0},   {"2001-01-01T00:00:00Z", 0}, {"1960-01-01T00:00:00Z", 0},
+              {NULL, 25}, {"now", 60}, {"2201-01-01T00:00:00Z", 60}};
+enum { STARTS = sizeof starts / sizeof starts[0] };
+
+START_TEST(starts_at)
+{
+    char position[64], from[80];
+    begin(_i % PLAIN_KINDS);
+    publish_from(worker, 25, 0);
+    last_position(position);
+    publish_from(worker, 35, 0);
+    const char *text = starts[_i / PLAIN_KINDS].from;
+    snprintf(from, sizeof from, "from=%s", text ? text : position);
+    join(worker, from);
+    publish(20);
+    expect_all_without_gap(starts[_i / PLAIN_KINDS].skipped);
+    end();
+}
+END_TEST
+
+START_TEST(an_age_excludes_older_events)
+{
+    begin(_i);
+    server_command(server, "XADD " HISTORY " 1000-1 c evbus:events:job.run e {}");
+    server_command(server, "HSET " HISTORY ":state last 1000-1");
+    publish(20);
+    join(worker, "from=1h");
+    expect_all_without_gap(0);
+    end();
+}
+END_TEST
+
+START_TEST(an_existing_group_ignores_it)
+{
+    begin(_i);
+    publish_from(worker, 20, 0);
+    join(worker, "");
+    join(publisher, "from=all");
+    publish(20);
+    expect_all_without_gap(20);
+    end();
+}
+END_TEST
+
+START_TEST(rejoining_repeats_nothing)
+{
+    begin(_i);
+    bus_end(worker);
+    worker = open_connected("redis.ping.interval", "100ms");
+    publish(20);
+    join(worker, "from=all");
+    expect_all_without_gap(0);
+    ck_assert_int_gt(server_command(server,
+                                    "DEL " REGISTRY " " REGISTRY ":g:evbus:events:%s "
+                                    "evbus:feed:{0}:g:evbus:events:%s",
+                                    kind->pattern, kind->pattern),
+                     1);
+    expect_count(&gaps, 1, SOON);
+    publish(20);
+    expect_all_but(0);
+    end();
+}
+END_TEST
+
+/* The deleted group is still listed for publishers when the new one is created. */
+START_TEST(a_new_subscription_replays_into_a_deleted_group)
+{
+    begin(_i);
+    join(worker, "");
+    publish(2 * WINDOW);
+    expect_all_without_gap(0);
+    ck_assert_int_eq(evbus_close(worker, suite_patience(SOON)), 0);
+    bus_end(worker);
+    int deleted = evbus_group_delete(publisher, kind->pattern, "g", suite_patience(SOON));
+    ck_assert_msg(deleted == 0, "%s", evbus_last_error());
+    recorder_fini(&handled);
+    recorder_init(&handled);
+    worker = open_connected(NULL, NULL);
+    join(worker, "from=all");
+    publish(100);
+    expect_all_without_gap(0);
+    end();
+}
+END_TEST
+
+/* EVB_TEST_STORED sets the number of stored events. */
+START_TEST(members_start_together)
+{
+    const char *given = getenv("EVB_TEST_STORED");
+    int stored = given ? atoi(given) : suite_scaled(5000);
+    begin(_i);
+    evbus *members[] = {worker, open_connected(NULL, NULL), open_connected(NULL, NULL)};
+    publish(stored);
+    for (int i = 0; i < 3; i++)
+        subscribe(members[i], "from=all");
+    do
+        publish(20);
+    while (recorder_received(&handled) < stored && total < 2 * stored);
+    expect_all_without_gap(0);
+    bus_end(members[1]);
+    bus_end(members[2]);
+    end();
+}
+END_TEST
+
+START_TEST(copying_is_paced_and_survives_a_kill)
+{
+    begin(_i);
+    publish(6 * WINDOW);
+    struct peer *peer = start_stuck_member();
+    evbus *late =
+        open_connected(NULL, NULL); /* a connecting bus feeds the groups that are listed */
+    publish_from(late, 20, 0);
+    ck_assert_int_le(backlog(), WINDOW + 2 + 20);
+    ck_assert(is_copying());
+    replace_stuck_member(peer);
+    expect_all_without_gap(0);
+    bus_end(late);
+    end();
+}
+END_TEST
+
+START_TEST(large_events_are_paced_by_size)
+{
+    begin(_i);
+    publish_from(publisher, 60, 200000);
+    struct peer *peer = start_stuck_member();
+    for (struct wait wait = wait_for(SOON); backlog() < 20;)
+        ck_assert(wait_more(&wait));
+    for (struct wait wait = watch_for(200); wait_more(&wait);)
+        ck_assert_int_le(backlog(), 25);
+    replace_stuck_member(peer);
+    expect_all_without_gap(0);
+    end();
+}
+END_TEST
+
+START_TEST(half_of_a_limit_is_left_to_publishers)
+{
+    enum { LIMIT = 100 };
+    begin(_i);
+    publish(6 * WINDOW);
+    struct peer *peer = start_stuck_member();
+    ck_assert_int_eq(evbus_group_limit(publisher, kind->pattern, "g", LIMIT, suite_patience(SOON)),
+                     1);
+    replace_stuck_member(peer);
+    await_handled(2 * WINDOW);
+    for (struct wait wait = wait_for(SOON); backlog() > LIMIT / 2;)
+        ck_assert(wait_more(&wait));
+    while (recorder_received(&handled) < 5 * WINDOW)
+        ck_assert_int_le(backlog(), LIMIT / 2);
+    publish(LIMIT / 2);
+    expect_all_without_gap(0);
+    ck_assert_int_eq(evbus_stat(publisher, "failed"), 0);
+    end();
+}
+END_TEST
+
+START_TEST(a_purge_ends_the_copy)
+{
+    begin(_i);
+    publish(4 * WINDOW);
+    struct peer *peer = start_stuck_member();
+    peer_kill(peer);
+    nap_us(2000); /* a purge ends at a millisecond */
+    int purged = evbus_group_purge(publisher, kind->pattern, "g", suite_patience(SOON));
+    ck_assert_msg(purged > 0, "%s", evbus_last_error());
+    publish(20);
+    bus_end(worker);
+    worker = open_connected("group.consumer", "stuck");
+    join(worker, "from=all");
+    await_handled(20);
+    await_drained();
+    ck_assert_int_le(recorder_received(&handled), 20 + 1); /* and the job that was in flight */
+    for (int i = total - 20; i < total; i++)
+        ck_assert(recorder_has(&handled, i % KEYS, i / KEYS + 1));
+    ck_assert_int_eq(atomic_load(&gaps), 0);
+    end();
+}
+END_TEST
+
+/* ---- gaps ---- */
+
+static void trim_up_to(const char *position)
+{
+    server_command(server, "XTRIM " HISTORY " MINID %s", position);
+    ck_assert_int_eq(server_command(server, "XDEL " HISTORY " %s", position), 1);
+}
+
+static void expect_one_gap(void)
+{
+    expect_count(&gaps, 1, SOON);
+    ck_assert_int_eq(atomic_load(&gaps), 1);
+    ck_assert_str_eq(gap_cause, "trimmed");
+}
+
+/* from=all asks only for what the history still has. */
+START_TEST(a_trimmed_start_is_a_gap)
+{
+    char position[64];
+    bool wants_all = _i >= PLAIN_KINDS;
+    begin(_i % PLAIN_KINDS);
+    publish(30);
+    last_position(position);
+    publish(30);
+    trim_up_to(position);
+    join(worker, wants_all ? "from=all" : "from=1h");
+    expect_all_but(30);
+    if (wants_all)
+        ck_assert_int_eq(atomic_load(&gaps), 0);
+    else
+        expect_one_gap();
+    end();
+}
+END_TEST
+
+START_TEST(trimming_before_the_first_connection_is_a_gap)
+{
+    char position[64];
+    reset(_i);
+    server = server_plan(false, NULL);
+    worker = server_bus(server, "reconnect.backoff", "1h", "reconnect.backoff.max", "1h", NULL);
+    bus_subscribe(worker, "evbus.gap", NULL, note_gap, NULL);
+    subscribe(worker, "");
+    expect_mode(worker, EVBUS_MODE_DEGRADED, SOON);
+    server_run(server);
+    publisher = open_connected(NULL, NULL);
+    publish(30);
+    last_position(position);
+    publish(30);
+    trim_up_to(position);
+    evbus_reconnect(worker);
+    expect_all_but(30);
+    expect_one_gap();
+    end();
+}
+END_TEST
+
+START_TEST(trimming_during_the_copy_is_a_gap)
+{
+    char position[64];
+    begin(_i);
+    publish(2 * WINDOW);
+    last_position(position);
+    publish(100);
+    struct peer *peer = start_stuck_member();
+    peer_kill(peer);
+    long copied = backlog();
+    trim_up_to(position);
+    bus_end(worker);
+    worker = open_connected("group.consumer", "stuck");
+    join(worker, "");
+    await_handled(copied + 100);
+    await_drained();
+    ck_assert_int_eq(recorder_received(&handled), copied + 100);
+    expect_one_gap();
+    end();
+}
+END_TEST
+
+START_TEST(in_a_cluster)
+{
+    struct cluster cluster;
+    reset(_i);
+    cluster_start(&cluster, 3, false);
+    const char *sharding = kind->is_ordered || server_is_redis_6() ? "no" : "yes";
+    publisher = open_bus(cluster.url, sharding, NULL, NULL);
+    publish(3 * WINDOW);
+    worker = open_bus(cluster.url, sharding, NULL, NULL);
+    subscribe(worker, "from=all");
+    publish(100);
+    expect_all_without_gap(0);
+    bus_end(worker);
+    bus_end(publisher);
+    recorder_fini(&handled);
+    cluster_free(&cluster);
+}
+END_TEST
+
+static void add(Suite *suite, const char *name, const TTest *test, int count)
+{
+    TCase *tcase = tcase_create(name);
+    suite_set_timeout(tcase, 120);
+    tcase_add_loop_test(tcase, test, 0, count);
+    suite_add_tcase(suite, tcase);
+}
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("the start of a group");
+    add(suite, "redis_starts_last", redis_starts_last, KINDS);
+    add(suite, "flushed_events", flushed_events_precede_the_start, PLAIN_KINDS);
+    add(suite, "without_history", without_history_nothing_is_copied, 1);
+    add(suite, "starts_at", starts_at, STARTS * PLAIN_KINDS);
+    add(suite, "age", an_age_excludes_older_events, PLAIN_KINDS);
+    add(suite, "existing_group", an_existing_group_ignores_it, PLAIN_KINDS);
+    add(suite, "rejoining", rejoining_repeats_nothing, PLAIN_KINDS);
+    add(suite, "deleted_group", a_new_subscription_replays_into_a_deleted_group, PLAIN_KINDS);
+    add(suite, "together", members_start_together, KINDS);
+    add(suite, "paced", copying_is_paced_and_survives_a_kill, KINDS);
+    add(suite, "large_events", large_events_are_paced_by_size, PLAIN_KINDS);
+    add(suite, "limit", half_of_a_limit_is_left_to_publishers, PLAIN_KINDS);
+    add(suite, "purge", a_purge_ends_the_copy, PLAIN_KINDS);
+    add(suite, "trimmed_start", a_trimmed_start_is_a_gap, 2 * PLAIN_KINDS);
+    add(suite, "trimmed_early", trimming_before_the_first_connection_is_a_gap, PLAIN_KINDS);
+    add(suite, "trimmed_meanwhile", trimming_during_the_copy_is_a_gap, PLAIN_KINDS);
+    add(suite, "in_a_cluster", in_a_cluster, PLAIN_KINDS);
+    return suite_run(suite, argc, argv);
+}
