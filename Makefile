@@ -21,7 +21,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	lib/redis/group_index.c \
 	$(addprefix lib/redis/shard/, heart.c shard_cluster.c shard_role.c shard_server.c shard.c shard_pump.c access.c) \
 	$(addprefix lib/redis/side/, blocking.c master_link.c key_router.c) \
-	$(addprefix lib/bus/, partition.c bus.c backpressure.c operation.c sub_options.c feature.c drops.c flow_control.c interest.c deliver.c publish.c receive.c recover.c rollback.c tell.c \
+	$(addprefix lib/bus/, partition.c acked.c bus.c backpressure.c operation.c sub_options.c feature.c drops.c flow_control.c interest.c deliver.c publish.c receive.c recover.c rollback.c tell.c \
 		started.c watch.c watchdog.c health.c subscribe.c report.c metrics_text.c connect.c flush.c close.c \
 		restore_outbox.c open.c default.c) \
 	$(addprefix lib/features/, features.c poll.c) \

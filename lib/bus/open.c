@@ -9,6 +9,7 @@
 #include "base/json_write.h"
 #include "base/rand.h"
 #include "base/wait.h"
+#include "bus/acked.h"
 #include "bus/backpressure.h"
 #include "bus/close.h"
 #include "bus/deliver.h"
@@ -394,6 +395,7 @@ static int open_redis(struct evb_partition *part)
     set.sentinel_variable = evb_config_shared_variable(bus->config, EVB_CFG_SENTINEL_HOSTS);
     struct evb_outbox *outbox = &part->redis.outbox;
     outbox->scheduled = on_scheduled;
+    outbox->appended = evb_acked_note;
     outbox->max_age_ms = number(bus, EVB_CFG_OUTBOX_AGE);
     outbox->may_resend = number(bus, EVB_CFG_PUBLISH_RESEND);
     outbox->bundles = number(bus, EVB_CFG_PUBLISH_COALESCE);

@@ -230,7 +230,7 @@ END_TEST
 START_TEST(flushed_events_precede_the_start)
 {
     begin(_i);
-    publish_from(worker, 20, 0);
+    publish(20);
     subscribe(worker, "");
     publish(20);
     expect_all_without_gap(20);

@@ -15,6 +15,7 @@
 #include <evbus.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { BEATS = 4 }; /* a group outlives at least this many missed heartbeats */
 /* Redis copies the entries that join.lua examines, so they are examined at most this often. */
@@ -157,8 +158,6 @@ struct start {
     bool is_past; /* it precedes the subscription */
 };
 
-/* The server's clock is known only to a few milliseconds. That must not give the group an event
- * that the program had flushed before it subscribed. */
 static struct start start_of_member(const struct evb_member *member)
 {
     const struct evb_recovery *recovery = evb_redis_recovery(member->of->all->redis);
@@ -166,8 +165,9 @@ static struct start start_of_member(const struct evb_member *member)
     struct evb_position asked = evb_start_position(&member->from, created_ms, recovery);
     struct evb_position now =
         evb_start_position(&(struct evb_moment){.kind = EVB_MOMENT_NOW}, created_ms, recovery);
-    if (member->of->all->up_ms <= created_ms && evb_position_compare(member->acked, now) > 0)
-        now = member->acked;
+    if (!strcmp(member->acked.epoch, recovery->stream->facts.epoch) &&
+        evb_position_compare(member->acked.at, now) > 0)
+        now = member->acked.at;
     bool is_past = member->from.kind != EVB_MOMENT_NOW && evb_position_compare(asked, now) < 0;
     return (struct start){member, is_past ? asked : now, is_past};
 }

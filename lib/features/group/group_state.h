@@ -7,6 +7,7 @@
 #define EVB_GROUP_STATE_H
 #include "base/prefetch.h"
 #include "base/timer.h"
+#include "bus/acked.h"
 #include "bus/subscribe.h"
 #include "config/moment.h"
 #include "features/features.h"
@@ -48,8 +49,7 @@ struct evb_member { /* the group state of one subscription */
     bool by_hand;           /* pull queue: only evbus_event_ack() acknowledges */
     int64_t timeout_ms;     /* 0: none */
     struct evb_moment from; /* where a group that it creates starts */
-    struct evb_position
-        acked; /* of the bus's last event that Redis had stored when it subscribed */
+    struct evb_acked acked; /* when it subscribed */
     struct evb_job job;
     /* Owned until the member joins. Allocated in advance in case it is the first member, so that
      * joining cannot run out of memory. */

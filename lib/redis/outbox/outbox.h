@@ -65,13 +65,14 @@ struct evb_outbox {
     /* Called when Redis has stored a scheduled event. `due_ms` is on the server's clock or on the
      * boot clock. May be NULL. */
     void (*scheduled)(struct evb_outbox *outbox, int64_t due_ms, bool on_boot_clock);
+    /* Called with the position of each stored item, before it is reported. May be NULL. */
+    void (*appended)(struct evb_outbox *outbox, struct evb_position at);
 
     /* any thread */
     struct evb_tail tail;
     uint64_t accepted_seq;    /* under the lock of `spool`: the last number assigned */
     atomic_int up;            /* the link is READY */
     struct evb_window window; /* acknowledged events; they yield room to the others */
-    struct evb_shared_position last_stored; /* of the last acknowledged event that has one */
 
     /* loop only */
     struct evb_node node;  /* among the account's */

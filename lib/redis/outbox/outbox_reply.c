@@ -193,8 +193,8 @@ static void take_result(struct evb_outbox *outbox, struct evb_item *item,
         evb_count(outbox->metrics, EVB_COUNT_kept, evb_item_events(item));
         position->n += result->integer >= 0 ? evb_item_events(item) : 0;
     }
-    if (item->kept && result->integer >= 0)
-        evb_position_store(&outbox->last_stored, *position);
+    if (outbox->appended && item->kept && result->integer >= 0)
+        outbox->appended(outbox, *position);
     if (item->event && item->kept && result->integer >= 0)
         evb_event_set_position(item->event, *position);
     acknowledge(outbox, item, result->integer);
