@@ -173,7 +173,6 @@ START_TEST(kills_all_who_try)
     begin(NULL);
     bus_subscribe(bus, "job.dead", NULL, count_letter, &letters);
     expect_connected(bus, SOON);
-    publish_numbered(bus, "job", 0, 1);
     for (int round = 0; round < 2; round++) {
         struct peer *peer = start_member("hang job", "size=1 retries=1");
         if (round == 0)
