@@ -770,6 +770,17 @@ END_TEST
 static const char *const consumers[][2] = {
     {"--group=g", "x.job"}, {"--group=g", "x.*"}, {"--durable=d", "x.*"}};
 
+START_TEST(a_new_consumer_starts_in_the_past)
+{
+    const char *flag = consumers[_i][0], *pattern = consumers[_i][1];
+    program_free(run(0, "1\n2\n3\n", "pub", "-W", "30s", "-l", "x.job", NULL));
+    expect_end(start(NULL, "sub", flag, "--since=all", "-C2", "--format=%d", pattern, NULL), 0,
+               "1\n2\n", "");
+    expect_end(start(NULL, "sub", flag, "--since=all", "-C1", "--format=%d", pattern, NULL), 0,
+               "3\n", "");
+}
+END_TEST
+
 /* Without retries, a job that lost an attempt would be a dead letter. */
 START_TEST(unhandled_events_are_kept)
 {
@@ -1055,6 +1066,12 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(kept, start_server, end_server);
     tcase_add_loop_test(kept, unhandled_events_are_kept, 0, sizeof consumers / sizeof consumers[0]);
     suite_add_tcase(suite, kept);
+    TCase *past = tcase_create("a_new_consumer_starts_in_the_past");
+    suite_set_timeout(past, 60);
+    tcase_add_checked_fixture(past, start_server, end_server);
+    tcase_add_loop_test(past, a_new_consumer_starts_in_the_past, 0,
+                        sizeof consumers / sizeof consumers[0]);
+    suite_add_tcase(suite, past);
     TCase *signals = tcase_create("exec_signals");
     suite_set_timeout(signals, 60);
     tcase_add_checked_fixture(signals, start_server, end_server);

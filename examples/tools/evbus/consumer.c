@@ -25,18 +25,21 @@ int consumer_check(const struct consumer *consumer, const struct cli *cli, const
     return CLI_OK;
 }
 
-char *consumer_options(const struct consumer *consumer, bool prefetches)
+char *consumer_options(const struct consumer *consumer, const char *since, bool prefetches)
 {
     char *name = evbus_quote(consumer->group ? consumer->group : consumer->durable);
     char *key = consumer->order_by ? evbus_quote(consumer->order_by) : NULL;
+    char *from = since ? evbus_quote(since) : NULL;
     const char *size = consumer->group && !prefetches ? " size=1" : "";
     char *options = NULL;
-    if (!name || (consumer->order_by && !key) ||
-        asprintf(&options, "ack=explicit %s=%s%s%s%s", consumer->group ? "group" : "durable", name,
-                 size, key ? " key=" : "", key ? key : "") < 0)
+    if (!name || (consumer->order_by && !key) || (since && !from) ||
+        asprintf(&options, "ack=explicit %s=%s%s%s%s%s%s", consumer->group ? "group" : "durable",
+                 name, size, key ? " key=" : "", key ? key : "", from ? " from=" : "",
+                 from ? from : "") < 0)
         options = NULL;
     evbus_string_free(name);
     evbus_string_free(key);
+    evbus_string_free(from);
     return options;
 }
 

@@ -67,6 +67,7 @@ static const struct cli_flag flags[] = {
     {FLAG_GROUP, "group", "NAME", "join this consumer group", NULL},
     {FLAG_ORDER_BY, "order-by", "KEY", "ordering key of a pattern group, such as attr:user", NULL},
     {FLAG_DURABLE, "durable", "NAME", "resume from the checkpoint with this name", NULL},
+    {FLAG_SINCE, "since", "WHEN", "start a new group or subscription at WHEN", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -418,7 +419,8 @@ static int subscribe(struct sub *sub)
     if (!sub->handles[0])
         return fail(CLI_ERROR);
     bool consumes = consumer_is_set(&sub->consumer);
-    char *option = consumes ? consumer_options(&sub->consumer, !sub->command.text && sub->limit < 0)
+    bool prefetches = !sub->command.text && sub->limit < 0;
+    char *option = consumes ? consumer_options(&sub->consumer, sub->since, prefetches)
                             : from_option(sub->since);
     int status = CLI_OK;
     if ((consumes || sub->since) && !option) {
@@ -553,6 +555,7 @@ const struct cli_command cli_sub = {
              "--exec passes the envelope on stdin and sets variables such as EVBUS_TYPE.\n"
              "--format expands %t (type), %d (data), %i (ID), %s (source), %c (correlation\n"
              "ID), %T (time), %n (node), %o (origin), %%, \\n and \\t.\n"
+             "WHEN is an age (10m, 2d), an RFC 3339 time, a history position, or all.\n"
              "With --group, a job is acknowledged when it has been printed or CMD has exited\n"
              "with status 0. If CMD fails, the job is retried and finally becomes a dead letter.\n"
              "\n"
