@@ -252,7 +252,7 @@ int evbus_publish_report(evbus *bus, evbus_event *event, int flags, evbus_report
  *  limit=N
  *          end after N handler calls
  *  from=now|last|all|AGE|TIME|POSITION
- *          begin in the history, then continue live
+ *          begin in the history, then continue live; with group=, where a new group begins
  *  resumable=yes
  *          for queues: also deliver evbus.position, a value for from=, and evbus.missed, its gaps
  *  durable=NAME

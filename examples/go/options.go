@@ -44,6 +44,7 @@ func Claim(name string) Option { return Set("claim", name) }
 func Poll(interval time.Duration) Option { return Set("poll", durationOption(interval)) }
 
 // From begins in the past: "all", "last", an age such as "1h", a time, or Event.Position.
+// With Group, it applies only if the group is new.
 func From(moment string) Option { return Set("from", moment) }
 
 // Workers is how many events are handled at a time, in any order unless there is a Key. Default: one.

@@ -111,7 +111,7 @@ export interface SubscribeOptions {
   signal?: AbortSignal | undefined;
   /** Continues where the last subscription of this name was. */
   durable?: string | undefined;
-  /** Begins in the past: "all", "last", an age such as "10m", a time, or an event's position. */
+  /** Begins in the past: "all", "last", an age such as "10m", a time, or an event's position. Also for a new group. */
   from?: string | Date | undefined;
   /** Ends after so many events. */
   limit?: number | undefined;
