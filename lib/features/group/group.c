@@ -504,6 +504,7 @@ static void send_all(struct evb_job *job)
                 all->phase == EVB_GROUPS_RUNNING)
                 evb_group_stop_reading(group);
             evb_group_send(group);
+            evb_group_backfill_if_idle(group);
         }
         if (all->phase >= EVB_GROUPS_SETTLING) {
             evb_group_maybe_done(all);

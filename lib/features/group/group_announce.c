@@ -57,6 +57,7 @@ static void note_newest(struct evb_group *group, struct evb_position id)
 
 void evb_group_note_entry(struct evb_group *group, const struct evb_reply *entry)
 {
+    group->backfill.has_read = true;
     if (evb_reply_fits(entry, "[$.]"))
         note_newest(group, entry_id(entry->item[0]));
 }
@@ -212,7 +213,7 @@ static void continue_backfill(struct evb_group *group, const struct evb_reply *r
 {
     struct evb_group_backfill *backfill = &group->backfill;
     int64_t result = reply->item[BACKFILL]->integer, waited_ms = backfill->wait_ms;
-    *backfill = (struct evb_group_backfill){0};
+    backfill->wait_ms = backfill->at_ms = 0;
     if (reply->count > GAP) {
         char *rest;
         int64_t from_ms = strtoll(reply->item[GAP]->text, &rest, 10);
@@ -245,6 +246,16 @@ void evb_group_backfill_tick(struct evb_group *group, int64_t now_ms)
         if (group->announce.calls == 0 && group->all->phase == EVB_GROUPS_RUNNING)
             evb_group_announce_one(group);
     }
+}
+
+void evb_group_backfill_if_idle(struct evb_group *group)
+{
+    if (!group->backfill.wait_ms || !group->backfill.has_read ||
+        group->read.state != EVB_READ_CAUGHT_UP || !evb_list_empty(&group->hand) ||
+        !evb_list_empty(&group->acks) || group->all->phase != EVB_GROUPS_RUNNING)
+        return;
+    group->backfill.has_read = false;
+    evb_group_announce_one(group);
 }
 
 static void add_history(const struct evb_group *group, struct evb_args *args)

@@ -9,6 +9,8 @@ void evb_group_announce_one(struct evb_group *group);
 void evb_group_announce_all(struct evb_groups *all);
 /* Continues copying from the history, if that waits for room in the group. */
 void evb_group_backfill_tick(struct evb_group *group, int64_t now_ms);
+/* Likewise, without waiting, if this bus has just run out of the group's jobs. */
+void evb_group_backfill_if_idle(struct evb_group *group);
 /* Records an entry that this bus has read. If Redis later neither has it nor counts it as
  * delivered, Redis was rolled back. */
 void evb_group_note_entry(struct evb_group *group, const struct evb_reply *entry);

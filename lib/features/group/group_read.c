@@ -370,6 +370,7 @@ static void end_round(struct evb_groups *all, bool empty)
             group->read.state = EVB_READ_CAUGHT_UP;
         else if (is_listed(group) && !has_backlog(group))
             group->read.state = EVB_READ_BACKLOG;
+        evb_group_backfill_if_idle(group);
         backlog = backlog || (is_listed(group) && has_backlog(group));
         drains = drains || group->trial.drains; /* its takeover waits for this read */
     }

@@ -144,6 +144,7 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
 struct evb_group_backfill { /* group_announce.c: join.lua copies events from the history */
     int64_t wait_ms;        /* between calls while the group has no room; 0: nothing is copied */
     int64_t at_ms;          /* monotonic: the next of these calls; 0: none is planned */
+    bool has_read;          /* this bus has read jobs since it last ran out of them */
 };
 
 struct evb_group_reading { /* group_read.c */
