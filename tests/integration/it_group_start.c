@@ -139,7 +139,10 @@ static bool is_copying(void)
 {
     char field[80];
     snprintf(field, sizeof field, "(missed) g:evbus:events:%s", kind->pattern);
-    return server_command(server, "HEXISTS " REGISTRY " %s", field) == 1;
+    char *range = server_text(server, "HGET " REGISTRY " %s", field);
+    bool found = strchr(range, '-') != NULL;
+    free(range);
+    return found;
 }
 
 /* Waits for as long as the members make progress. */
@@ -523,7 +526,7 @@ START_TEST(in_a_cluster)
     struct cluster cluster;
     reset(_i);
     cluster_start(&cluster, 3, false);
-    const char *sharding = kind->is_ordered || server_is_redis_6() ? "no" : "yes";
+    const char *sharding = kind->is_ordered ? "no" : "yes";
     publisher = open_bus(cluster.url, sharding, NULL, NULL);
     publish(3 * WINDOW);
     worker = open_bus(cluster.url, sharding, NULL, NULL);

@@ -19,6 +19,15 @@ def failed_job_is_retried_then_dead(run: Run) -> None:
 
 
 @scenario("failure")
+def new_group_retries_a_job_from_the_past(run: Run) -> None:
+    peer = run.peer()
+    peer.publish("job", ["bad"], "@do=fail")
+    subject = run.subject()
+    subject.subscribe("s", "job", "group=crew", "from=all", "retries=1")
+    same([call.attempt for call in subject.calls("s", 2)], [1, 2], "attempts")
+
+
+@scenario("failure")
 def failed_durable_event_is_completed_and_reported(run: Run) -> None:
     subject, peer = run.subject(), run.peer()
     subject.subscribe("s", "task", "durable=d", "from=all")
