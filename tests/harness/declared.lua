@@ -14,7 +14,7 @@ local redis = (function(real)
   local function undeclared(name, ...)
     local place = name == 'XREADGROUP' and select('#', ...) - 1 or places[name] or 1
     local key = place > 0 and select(place, ...)
-    if name == 'XREADGROUP' and select(place - 1, ...) ~= 'STREAMS' then
+    if name == 'XREADGROUP' and key and (place < 2 or select(place - 1, ...) ~= 'STREAMS') then
       return name .. ': declared.lua does not know where its keys are'
     end
     for _, other in ipairs(name == 'DEL' and {...} or {}) do
