@@ -27,21 +27,27 @@ int consumer_check(const struct consumer *consumer, const struct cli *cli, const
     return CLI_OK;
 }
 
-char *consumer_options(const struct consumer *consumer, bool prefetches)
+/* Appends the option unless `value` is NULL. Takes `options`. NULL: no memory. */
+static char *with_option(char *options, const char *name, const char *value)
 {
-    char *name = evbus_quote(consumer->group ? consumer->group : consumer->durable);
-    char *key = consumer->order_by ? evbus_quote(consumer->order_by) : NULL;
-    char *retries = consumer->retries ? evbus_quote(consumer->retries) : NULL;
-    const char *size = consumer->group && !prefetches ? " size=1" : "";
-    char *options = NULL;
-    if (!name || (consumer->order_by && !key) || (consumer->retries && !retries) ||
-        asprintf(&options, "ack=explicit %s=%s%s%s%s%s%s", consumer->group ? "group" : "durable",
-                 name, size, key ? " key=" : "", key ? key : "", retries ? " retries=" : "",
-                 retries ? retries : "") < 0)
-        options = NULL;
-    evbus_string_free(name);
-    evbus_string_free(key);
-    evbus_string_free(retries);
+    if (!options || !value)
+        return options;
+    char *quoted = evbus_quote(value), *longer;
+    if (!quoted || asprintf(&longer, "%s %s=%s", options, name, quoted) < 0)
+        longer = NULL;
+    evbus_string_free(quoted);
+    free(options);
+    return longer;
+}
+
+char *consumer_options(const struct consumer *consumer, const char *since, bool prefetches)
+{
+    char *options = strdup(consumer->group && !prefetches ? "ack=explicit size=1" : "ack=explicit");
+    options = consumer->group ? with_option(options, "group", consumer->group)
+                              : with_option(options, "durable", consumer->durable);
+    options = with_option(options, "key", consumer->order_by);
+    options = with_option(options, "retries", consumer->retries);
+    options = with_option(options, "from", since);
     return options;
 }
 

@@ -69,6 +69,8 @@ struct evb_outbox {
     void (*scheduled)(struct evb_outbox *outbox, int64_t due_ms, bool on_boot_clock);
     /* For a new item with `event`: returns it, or a replacement that suits the server's clock. */
     struct evb_item *(*correct_times)(struct evb_item *item);
+    /* Called with the position of each stored item, before it is reported. May be NULL. */
+    void (*appended)(struct evb_outbox *outbox, struct evb_position at);
 
     /* any thread */
     struct evb_tail tail;
