@@ -11,6 +11,7 @@
  * example, store evbus_event_id() with the result, and skip known ids.
  */
 #include <evbus.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -45,20 +46,33 @@ static int give_up(evbus_sub *sub, evbus_event *letter, void *user)
     return 0;
 }
 
-static int work(evbus *bus)
+/* Prints "ready" once the group exists. An unreachable Redis only delays that. */
+static void wait_for_signal(evbus_sub *jobs)
 {
     int number;
+    sigset_t pending;
+    while (evbus_sub_wait(jobs, 0) < 0) {
+        sigpending(&pending);
+        if (sigismember(&pending, SIGTERM) || sigismember(&pending, SIGINT))
+            return;
+        poll(NULL, 0, 10);
+    }
+    printf("ready\n");
+    fflush(stdout);
     sigset_t ends;
+    sigemptyset(&ends);
+    sigaddset(&ends, SIGTERM);
+    sigaddset(&ends, SIGINT);
+    sigwait(&ends, &number);
+}
+
+static int work(evbus *bus)
+{
     evbus_sub *letters = evbus_subscribe(bus, "job.dead", NULL, give_up, NULL);
     evbus_sub *jobs = evbus_subscribe(bus, "job", "group=workers size=2", do_job, NULL);
-    int rc = jobs && letters ? evbus_sub_wait(jobs, 30000) : evbus_last_code();
+    int rc = jobs && letters ? 0 : evbus_last_code();
     if (rc == 0) {
-        printf("ready\n");
-        fflush(stdout);
-        sigemptyset(&ends);
-        sigaddset(&ends, SIGTERM);
-        sigaddset(&ends, SIGINT);
-        sigwait(&ends, &number);
+        wait_for_signal(jobs);
         rc = evbus_close(bus, 30000); /* hands unstarted jobs to the other workers */
     }
     evbus_unsubscribe(jobs);

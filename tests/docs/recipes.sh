@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Two programs of evbus_recipes(7), without their demo lines, keep their promises across kill -9. B is the build folder;
-# CC, CPPFLAGS, CFLAGS and LDFLAGS are those of the library.
+# The programs of evbus_recipes(7), without their demo lines, start before Redis, and two keep their promises across
+# kill -9. B is the build folder; CC, CPPFLAGS, CFLAGS and LDFLAGS are those of the library.
 set -u
 B=${B:-build}
 work=$(mktemp -d) || exit 1
@@ -9,6 +9,7 @@ unset "${!EVBUS_@}" "${!REDIS_@}" REDISCLI_AUTH
 export EVBUS_REDIS_URL=unix://$work/redis
 . tests/harness/check.sh
 . tests/harness/markdown.sh
+. tests/harness/servers.sh
 
 redis() { redis-cli -s "$work/redis" "$@"; }
 
@@ -32,6 +33,27 @@ build() { # build NAME HEADING SED_SCRIPT [OPTION...]
 stored() { # stored TYPE SED_PATTERN: what its group matches, for each event in the history
     redis --raw xrange 'evbus:history:{0}' - + | sed -nE "/\"type\":\"$1\"/ s/.*$2.*/\\1/p"
 }
+
+# ---- a start without Redis ----
+
+declare -A early_pids
+declare -A headings=([worker]='A worker' [responder]=Load-balanced [loop]='A foreign' [prefork]='A prefork'
+    [letters]='A dead-letter' [relay]='A transactional' [schedule]=Recurring)
+# A program that gave up after a timeout would do so at once. The prefork workers get a free port each.
+read -r first_port second_port < <(free_ports 2)
+impatient="s/\\(evbus_sub_wait\\|evbus_wait_connected\\)(\\([a-z]*\\), [0-9]*)/\\1(\\2, 0)/
+    s/evbus_close(bus, 10000)/evbus_close(bus, 40000)/; s/9460 + slot/slot ? $first_port : $second_port/"
+
+start_early() { # start_early NAME COMMAND...
+    EVBUS_LOG_STDERR=yes EVBUS_RECONNECT_BACKOFF_MAX=200ms "${@:2}" >"$work/$1.out" 2>&1 &
+    early_pids[$1]=$!
+}
+
+has_line() { grep -e "$2" "$work/$1.out" || ! cat "$work/$1.out"; } # has_line NAME PATTERN
+
+has_group() { "$B/evbus" groups --json | grep -F "\"$1\""; }
+
+has_events() { [ "$(stored "$1" '("type")' | wc -l)" = "$2" ]; } # has_events TYPE COUNT
 
 # ---- the transactional outbox ----
 
@@ -97,8 +119,30 @@ each_accepted_period_once() {
 
 all_handled() { ! grep -vxFf <(cut -d ' ' -f 4 "$work/reports") <<<"$1"; } # all_handled PERIODS
 
+for name in "${!headings[@]}"; do
+    check "$name compiles" build "$name" "${headings[$name]}" "$impatient" -Wno-unused
+    start_early "$name" "$work/$name" "$work/early.db" tea
+done
+start_early work_queue "$B/work_queue" work
+for name in "${!early_pids[@]}"; do
+    check "$name logs the outage" within has_line "$name" 'warning.*redis'
+done
+
 redis-server --port 0 --unixsocket "$work/redis" --dir "$work" --save '' --appendonly no >"$work/redis.out" 2>&1 &
 check 'a redis-server' within redis ping
+
+for group in invoices prices resize letters reports workers; do
+    check "the group $group is created when Redis starts" within has_group $group
+done
+check 'the prefork workers publish' within has_events worker.started 2
+check 'the relay publishes' within has_line relay 'relayed 1 events'
+check 'the first recurring event is handled' within has_line schedule 'report for period'
+check 'work_queue is ready' within has_line work_queue '^ready'
+for name in "${!early_pids[@]}"; do
+    [ "$name" = relay ] || kill "${early_pids[$name]}"
+    wait "${early_pids[$name]}"
+    check "$name exits with status 0" test $? = 0
+done
 
 check 'the outbox compiles' build orders 'A transactional outbox' '' -include "$work/steps.h"
 check 'it is killed at every step' kill_at_every_step orders
