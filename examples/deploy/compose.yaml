@@ -22,19 +22,21 @@ services:
       context: ../..
       dockerfile: examples/deploy/Containerfile
     restart: unless-stopped
-    # More than the 10 s that the program gives evbus_close() to send and to finish events.
-    stop_grace_period: 15s
+    # More than the 30 s that the program gives evbus_close() to send and to finish events.
+    stop_grace_period: 35s
     depends_on:
       redis:
         condition: service_healthy
     secrets: [redis-password]
-    environment:
+    environment: # as in production.conf
       EVBUS_BUS_NAME: worker # the label "bus" of all metrics
       EVBUS_REDIS_HOST: redis
       EVBUS_REDIS_USERNAME: app
       EVBUS_REDIS_PASSWORD_FILE: /run/secrets/redis-password
-      EVBUS_CORRELATION_INHERIT: "yes" # events that a handler publishes keep the correlation id
-      EVBUS_LOG_STDERR: "yes" # outages, dropped events and failing handlers
+      EVBUS_CORRELATION_INHERIT: "yes"
+      EVBUS_LOG_STDERR: "yes"
+      EVBUS_OUTBOX_AGE: 10m
+      EVBUS_OUTBOX_FULL: reject
       # Only the containers of this file reach the port: it is not published.
       EVBUS_HTTP_LISTEN: 0.0.0.0:9101
     healthcheck:

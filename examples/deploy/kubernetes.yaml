@@ -23,9 +23,9 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "9101"
     spec:
-      # More than the 10 s that the program gives evbus_close() to send and to finish events.
+      # More than the 30 s that the program gives evbus_close() to send and to finish events.
       # With evbus_default(), more than close.timeout.
-      terminationGracePeriodSeconds: 15
+      terminationGracePeriodSeconds: 35
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
@@ -36,14 +36,16 @@ spec:
         - name: worker
           image: evbus-example
           imagePullPolicy: IfNotPresent
-          env:
+          env: # as in production.conf
             - {name: EVBUS_BUS_NAME, value: evbus-example} # the label "bus" of all metrics
             - {name: EVBUS_REDIS_HOST, value: REDIS-HOST}
             - {name: EVBUS_REDIS_USERNAME, value: app}
             # The bus reads the file for each connection, so a new password needs no restart.
             - {name: EVBUS_REDIS_PASSWORD_FILE, value: /run/secrets/evbus/redis-password}
-            - {name: EVBUS_CORRELATION_INHERIT, value: "yes"} # events that a handler publishes keep the correlation id
-            - {name: EVBUS_LOG_STDERR, value: "yes"} # outages, dropped events and failing handlers
+            - {name: EVBUS_CORRELATION_INHERIT, value: "yes"}
+            - {name: EVBUS_LOG_STDERR, value: "yes"}
+            - {name: EVBUS_OUTBOX_AGE, value: 10m}
+            - {name: EVBUS_OUTBOX_FULL, value: reject}
             - {name: EVBUS_HTTP_LISTEN, value: "0.0.0.0:9101"}
           ports:
             - {name: http, containerPort: 9101}

@@ -71,6 +71,30 @@ examples_load() { # examples_load PAGE COUNT
     [ "$count" -eq "$2" ] || { echo "$count examples, not $2" && false; }
 }
 
+production_settings() { sed -nE 's/^#?([a-z.]+ *= )/\1/p' examples/deploy/production.conf; } # with the optional ones
+
+production_loads() { env -i "$B/evbus" -q --config <(production_settings) config dump; }
+
+checklist_explains_production() {
+    local key rest bad=0
+    while read -r key rest; do
+        sed -n '/^## Production checklist/,/^## Concepts/p' man/evbus.7.md | grep -q "\`${key}[\`=]" ||
+            { echo "the checklist does not name $key $rest" && bad=1; }
+    done < <(production_settings)
+    return $bad
+}
+
+deployment_follows_production() { # deployment_follows_production FILE: names and addresses may differ
+    local key value name bad=0
+    while read -r key _ value; do
+        name=EVBUS_${key//./_}
+        [[ ! $key =~ ^(bus.name|redis.host|redis.password.file|http.listen)$ ]] || value=
+        sed 's/"//g; s/, value: /=/; s/: /=/g' "$1" | grep -qF "${name^^}=$value" ||
+            { echo "$1 lacks ${name^^}=$value" && bad=1; }
+    done < <(grep '^[a-z]' examples/deploy/production.conf)
+    return $bad
+}
+
 known_keys >"$work/known"
 check 'man/evbus_config.5.md is what the table says' up_to_date
 check 'every group of settings has words' groups_have_words
@@ -78,7 +102,12 @@ check 'pages name settings' names_something
 for page in man/*.md README.md examples/migration/README.md; do
     check "$page names settings that there are" keys_exist "$page"
 done
-check 'the settings files of evbus_config(5) load' examples_load man/evbus_config.5.md 4
+check 'the settings files of evbus_config(5) load' examples_load man/evbus_config.5.md 3
 check 'those of evbus_migration(7) load' examples_load man/evbus_migration.7.md 2
 check 'those of the migration examples load' examples_load examples/migration/README.md 1
+check 'production.conf loads' production_loads
+check 'the production checklist explains it' checklist_explains_production
+for file in compose.yaml evbus-example.service kubernetes.yaml; do
+    check "$file follows it" deployment_follows_production "examples/deploy/$file"
+done
 summary

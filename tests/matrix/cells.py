@@ -2,24 +2,39 @@
 from __future__ import annotations
 
 import itertools
+import re
 from collections.abc import Iterator
+from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
-# What the production checklist recommends. The run fills in {file} and {port}, and sets up "acl" and the replica.
-CHECKLIST = {
-    "inherit": {"correlation.inherit": "yes"},
-    "outbox-age": {"outbox.age": "10m"},
-    "outbox-file": {"outbox.file": "{file}"},
-    "reject": {"outbox.full": "reject"},
-    "publish-wait": {"publish.wait": "60s"},
-    "small-history": {"history.max.bytes": "64MiB"},
-    "acl": {"redis.username": "app", "redis.password": "secret"},
-    "key-prefix": {"key.prefix": "evbus:shop:"},
-    "failover-window": {"failover.window": "3s"},
-    "replicas": {"publish.replicas": "1"},
-    "http": {"http.listen": "127.0.0.1:{port}"},
-}
+PRODUCTION_FILE = Path(__file__).resolve().parents[2] / "examples/deploy/production.conf"
+
+
+def production_settings() -> dict[str, str]:
+    """With the optional ones. The run fills in {file} and {port}, and sets up the ACL user and the replica."""
+    settings = dict(re.findall(r"^#?([a-z.]+) *= (.+)$", PRODUCTION_FILE.read_text(), re.MULTILINE))
+    # The run has its own names, log and server, without TLS.
+    for key in ("bus.name", "log.stderr", "redis.host", "redis.password.file", "tls.enabled", "tls.ca.file"):
+        del settings[key]
+    return settings | {"redis.password": "secret", "outbox.file": "{file}", "http.listen": "127.0.0.1:{port}"}
+
+
+PRODUCTION = production_settings()
+# Its settings, one decision at a time.
+CHECKLIST = {name: {key: PRODUCTION[key] for key in keys.split()} for name, keys in {
+    "inherit": "correlation.inherit",
+    "outbox-age": "outbox.age",
+    "outbox-file": "outbox.file",
+    "reject": "outbox.full",
+    "publish-wait": "publish.wait",
+    "small-history": "history.max.bytes",
+    "acl": "redis.username redis.password",
+    "key-prefix": "key.prefix",
+    "failover-window": "failover.window",
+    "replicas": "publish.replicas",
+    "http": "http.listen",
+}.items()}
 SETTINGS: dict[str, dict[str, str]] = {
     "defaults": {},
     **CHECKLIST,
@@ -28,7 +43,7 @@ SETTINGS: dict[str, dict[str, str]] = {
     "large-outbox": {"outbox.events": "1000000", "outbox.bytes": "128MiB"},
     "large-queue": {"queue.size": "200000", "queue.bytes": "128MiB"},
     "long-lease": {"lease.ttl": "30s"},
-    "checklist": {key: value for settings in CHECKLIST.values() for key, value in settings.items()},
+    "checklist": PRODUCTION,
 }
 DIMENSIONS = {
     "program": ("one-shot", "stages", "pipeline", "fan-out", "crawler", "schedule", "request"),
