@@ -1,5 +1,6 @@
 /* cycle.c - see cycle.h. */
 #include "bus/cycle.h"
+#include "local/pull.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -27,10 +28,10 @@ static int64_t forget_old(struct evb_cycles *cycles, int64_t published)
 }
 
 /* A new edge replaces the rarest. Lock held. */
-static struct evb_cycle_edge *edge_of(struct evb_cycles *cycles, const evbus_event *handled,
+static struct evb_cycle_edge *edge_of(struct evb_cycles *cycles, uint32_t from,
                                       const evbus_event *event)
 {
-    uint32_t from = evb_event_type_hash(handled), to = evb_event_type_hash(event);
+    uint32_t to = evb_event_type_hash(event);
     struct evb_cycle_edge *rarest = cycles->edge;
     for (struct evb_cycle_edge *edge = rarest; edge < cycles->edge + EVB_CYCLE_EDGES; edge++) {
         if (edge->events && edge->from == from && edge->to == to)
@@ -38,25 +39,25 @@ static struct evb_cycle_edge *edge_of(struct evb_cycles *cycles, const evbus_eve
         rarest = edge->events < rarest->events ? edge : rarest;
     }
     *rarest = (struct evb_cycle_edge){.from = from, .to = to};
-    snprintf(rarest->name, sizeof rarest->name, "%.63s", handled->type.ptr);
+    snprintf(rarest->name, sizeof rarest->name, "%.63s", event->type.ptr);
     return rarest;
 }
 
 EVB_NOINLINE void evb_cycle_note(struct evbus *bus, struct evb_thread *thread,
                                  const evbus_event *event)
 {
-    const evbus_event *handled = thread->handling->event;
-    if (thread->handling->bus != bus || event->schedule == EVB_SCHEDULE_LATER)
-        return;
-    bool is_first = ++thread->outputs <= FIRST_EVENTS;
-    if (!is_first && thread->outputs % SAMPLE_EVERY != 0)
+    unsigned calls = evb_thread_published(thread);
+    thread->until_sample = calls < FIRST_EVENTS ? 1 : SAMPLE_EVERY;
+    thread->sample_at = calls + (unsigned)thread->until_sample;
+    struct evb_trigger handled;
+    if (!evb_trigger_find(thread, bus, event, &handled) || event->schedule == EVB_SCHEDULE_LATER)
         return;
     int64_t published = count_published(bus);
     pthread_mutex_lock(&bus->queues_lock);
     forget_old(&bus->cycles, published);
-    struct evb_cycle_edge *edge = edge_of(&bus->cycles, handled, event);
-    edge->events += is_first ? 1 : SAMPLE_EVERY;
-    edge->is_own |= handled->node.ptr && !strcmp(handled->node.ptr, bus->node);
+    struct evb_cycle_edge *edge = edge_of(&bus->cycles, handled.type, event);
+    edge->events += calls <= FIRST_EVENTS ? 1 : SAMPLE_EVERY;
+    edge->is_own |= handled.node == evb_node_key(bus->node);
     pthread_mutex_unlock(&bus->queues_lock);
 }
 
@@ -69,6 +70,15 @@ static uint32_t reachable(const struct evb_cycles *cycles, uint32_t type, uint32
             known = reachable(cycles, edge->to, known | UINT32_C(1) << i);
     }
     return known;
+}
+
+/* A type in a cycle is the target of an edge. */
+static const char *name_of(const struct evb_cycles *cycles, uint32_t type)
+{
+    for (int i = 0; i < EVB_CYCLE_EDGES; i++)
+        if (cycles->edge[i].events && cycles->edge[i].to == type)
+            return cycles->edge[i].name;
+    return "";
 }
 
 /* Lists the types of the cycle through `start`. Returns how many events result from it; 0: there
@@ -89,7 +99,8 @@ static int64_t trace(const struct evb_cycles *cycles, int start, char *names, si
                         reachable(cycles, cycles->edge[j].to, 0) >> start & 1;
         size_t used = strlen(names);
         if (!is_named)
-            snprintf(names + used, room - used, "%s%s", used ? ", " : "", edge->name);
+            snprintf(names + used, room - used, "%s%s", used ? ", " : "",
+                     name_of(cycles, edge->from));
     }
     return events;
 }

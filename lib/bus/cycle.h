@@ -9,7 +9,7 @@
 
 enum { EVB_CYCLE_TEXT = 400 };
 
-/* A handler on this thread is publishing the event. */
+/* Samples the event that the thread is publishing, and sets its `until_sample`. */
 void evb_cycle_note(struct evbus *bus, struct evb_thread *thread, const evbus_event *event);
 bool evb_cycle_floods(struct evbus *bus); /* a cycle has published most of the recent events */
 /* The remedy for an overflow. If a cycle floods the bus, it is the description of the cycle in

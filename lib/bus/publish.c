@@ -802,7 +802,7 @@ static EVB_HOT int publish_held(struct evbus *bus, evbus_event *event, int flags
     int targets = thread ? check_event(bus, thread, event, flags) : EVBUS_ENOMEM;
     if (targets < 0)
         return targets;
-    if (thread->handling)
+    if (__builtin_expect(--thread->until_sample <= 0, 0))
         evb_cycle_note(bus, thread, event);
     if (__builtin_expect(bus->backpressure.wait_ms, 0) && !publish->extra)
         return publish_waiting(bus, thread, event, targets, flags, publish, given);

@@ -104,6 +104,34 @@ int evb_cause_apply(evbus_event *event)
     return rc;
 }
 
+bool evb_trigger_find(struct evb_thread *thread, const void *bus, const evbus_event *event,
+                      struct evb_trigger *trigger)
+{
+    bool is_named = thread->named == event;
+    thread->named = NULL;
+    if (thread->handling) {
+        *trigger = evb_event_trigger(thread->handling->event);
+        return thread->handling->bus == bus;
+    }
+    if (event->names_input && !is_named)
+        return false;
+    const struct evb_pulled *latest = NULL;
+    unsigned fewest = EVB_OUTPUTS_PER_PULL + 1;
+    for (int i = 0; i < EVB_PULLED_SLOTS && thread->pulled[i].bus; i++) {
+        const struct evb_pulled *pulled = held(thread, i);
+        if (!pulled || pulled->bus != bus)
+            continue;
+        unsigned outputs = evb_thread_published(thread) - pulled->since;
+        if (event->names_input && pulled->event == thread->input && outputs > EVB_OUTPUTS_PER_PULL)
+            return false;
+        if (outputs <= fewest) /* of two pulls in a row, either may be the trigger */
+            latest = outputs < fewest && pulled->is_alone ? pulled : NULL;
+        fewest = outputs < fewest ? outputs : fewest;
+    }
+    *trigger = latest && !event->names_input ? latest->trigger : thread->trigger;
+    return latest || event->names_input;
+}
+
 /* Without memory, the event is no cause. */
 static evbus_event *copy_ids(const evbus_event *event)
 {

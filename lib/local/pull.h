@@ -16,6 +16,9 @@ bool evb_input_is_job(const void *bus, const evbus_event *event);
 /* correlation.inherit: passes on the ids of the event that this thread is handling, unless `event`
  * is frozen or the program has decided its cause. 0, or EVBUS_ENOMEM. */
 int evb_cause_apply(evbus_event *event);
+/* The event in response to which the thread publishes `event` on `bus`. False: none is known. */
+bool evb_trigger_find(struct evb_thread *thread, const void *bus, const evbus_event *event,
+                      struct evb_trigger *trigger);
 
 /* The thread has taken these events from the queue. `is_cause`: there is one, and it is a cause. */
 void evb_pull_note(struct evb_thread *thread, const evbus_queue *queue, evbus_event *const events[],

@@ -254,6 +254,91 @@ START_TEST(cycle_that_ends_is_not_reported)
 }
 END_TEST
 
+static evbus_queue *open_small_queue(const char *pattern, const char *options)
+{
+    watch(bus_with("queue.size", "100", NULL));
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    ck_assert_ptr_nonnull(evbus_queue_subscribe(queue, pattern, options, 0));
+    return queue;
+}
+
+static evbus_event *take(evbus_queue *queue)
+{
+    evbus_event *event;
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+    return event;
+}
+
+static void publish_times(const char *type, int count)
+{
+    for (int i = 0; i < count; i++)
+        bus_publish(bus, type, NULL);
+}
+
+static void end_overflow(evbus_queue *queue)
+{
+    AWAIT("dropped");
+    evbus_queue_free(queue);
+    bus_end(bus);
+}
+
+START_TEST(cycle_of_a_queue_consumer_is_named)
+{
+    evbus_queue *queue = open_small_queue(">", NULL);
+    bus_publish(bus, "order.paid", NULL);
+    for (int i = 0; i < 2500; i++) {
+        evbus_event *event = take(queue);
+        publish_times("audit.seen", 2);
+        evbus_event_unref(event);
+    }
+    end_overflow(queue);
+    LOGGED(1, "in a cycle (audit.seen)");
+}
+END_TEST
+
+START_TEST(cycle_of_named_inputs_is_named)
+{
+    evbus_queue *queue = open_small_queue(">", "ack=explicit");
+    bus_publish(bus, "order.paid", NULL);
+    for (int i = 0; i < 2500; i++) {
+        evbus_event *event = take(queue);
+        for (int j = 0; j < 2; j++) {
+            evbus_event *output = evbus_event_new("audit.seen");
+            ck_assert_int_eq(evbus_event_set_input(output, event), 0);
+            ck_assert_int_ge(evbus_publish_event(bus, output, 0), 0);
+            evbus_event_unref(output);
+        }
+        evbus_events_finish(&event, 1);
+    }
+    end_overflow(queue);
+    LOGGED(1, "in a cycle (audit.seen)");
+}
+END_TEST
+
+static void produce_and_pull(int per_pull, bool keeps_event)
+{
+    evbus_queue *queue = open_small_queue("row", NULL);
+    bus_publish(bus, "row", NULL);
+    for (int i = 0; i < 5000; i += per_pull) {
+        evbus_event *event = take(queue);
+        if (!keeps_event)
+            evbus_event_unref(event);
+        publish_times("row", per_pull);
+        if (keeps_event)
+            evbus_event_unref(event);
+    }
+    end_overflow(queue);
+    LOGGED(0, "cycle");
+}
+
+START_TEST(producer_that_also_pulls_is_no_cycle)
+{
+    produce_and_pull(2, false);
+    produce_and_pull(20, true);
+    produce_and_pull(5000, true);
+}
+END_TEST
+
 START_TEST(cycle_is_not_blamed_for_another_flood)
 {
     struct server *server = server_plan(false, NULL);
@@ -400,6 +485,9 @@ int main(int argc, char **argv)
     ADD(cycle_that_fills_the_outbox_is_named);
     ADD(cycle_of_two_handlers_is_named);
     ADD(cycle_that_ends_is_not_reported);
+    ADD(cycle_of_a_queue_consumer_is_named);
+    ADD(cycle_of_named_inputs_is_named);
+    ADD(producer_that_also_pulls_is_no_cycle);
     ADD(cycle_is_not_blamed_for_another_flood);
     ADD(leader_that_stops_polling);
     ADD(follower_has_no_polls_to_lose);
