@@ -72,10 +72,12 @@ struct evb_thread {
     unsigned seen;             /* events that could be measured */
     int64_t sampled_ms;        /* by the rough clock: the last that was */
 
-    int until_sample;           /* publish calls until bus/cycle.c samples one */
-    unsigned sample_at;         /* evb_thread_published() at that call */
-    const void *named, *input;  /* only compared: the arguments of evbus_event_set_input() */
-    struct evb_trigger trigger; /* of `input` */
+    int until_sample;   /* publish calls until bus/cycle.c samples one */
+    unsigned sample_at; /* evb_thread_published() at that call */
+    /* The last call of evbus_event_set_input(). The pointers are only compared. */
+    const void *named; /* its event */
+    const void *input; /* its input, if `pulled` may have it; else NULL */
+    struct evb_trigger trigger;
 };
 
 extern _Thread_local struct evb_thread *evb_thread_known __attribute__((visibility("hidden")));

@@ -46,7 +46,7 @@ static void remember_input(const evbus_event *event, const evbus_event *input)
         return;
     if (input && input->type.ptr) {
         thread->named = event;
-        thread->input = input;
+        thread->input = atomic_load(&input->pulled) ? input : NULL;
         thread->trigger = evb_event_trigger(input);
     } else if (!event->names_input) {
         thread->named = NULL;

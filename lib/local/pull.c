@@ -118,12 +118,13 @@ bool evb_trigger_find(struct evb_thread *thread, const void *bus, const evbus_ev
     const struct evb_pulled *latest = NULL;
     unsigned fewest = EVB_OUTPUTS_PER_PULL + 1;
     for (int i = 0; i < EVB_PULLED_SLOTS && thread->pulled[i].bus; i++) {
-        const struct evb_pulled *pulled = held(thread, i);
-        if (!pulled || pulled->bus != bus)
-            continue;
+        const struct evb_pulled *pulled = &thread->pulled[i];
         unsigned outputs = evb_thread_published(thread) - pulled->since;
-        if (event->names_input && pulled->event == thread->input && outputs > EVB_OUTPUTS_PER_PULL)
+        bool is_input = event->names_input && thread->input && pulled->event == thread->input;
+        if (is_input && atomic_load(&pulled->queue) && outputs > EVB_OUTPUTS_PER_PULL)
             return false;
+        if (!held(thread, i) || pulled->bus != bus)
+            continue;
         if (outputs <= fewest) /* of two pulls in a row, either may be the trigger */
             latest = outputs < fewest && pulled->is_alone ? pulled : NULL;
         fewest = outputs < fewest ? outputs : fewest;

@@ -275,6 +275,14 @@ static void publish_times(const char *type, int count)
         bus_publish(bus, type, NULL);
 }
 
+static void publish_for(const evbus_event *input, const char *type)
+{
+    evbus_event *output = evbus_event_new(type);
+    ck_assert_int_eq(evbus_event_set_input(output, input), 0);
+    ck_assert_int_ge(evbus_publish_event(bus, output, 0), 0);
+    evbus_event_unref(output);
+}
+
 static void end_overflow(evbus_queue *queue)
 {
     AWAIT("dropped");
@@ -302,12 +310,8 @@ START_TEST(cycle_of_named_inputs_is_named)
     bus_publish(bus, "order.paid", NULL);
     for (int i = 0; i < 2500; i++) {
         evbus_event *event = take(queue);
-        for (int j = 0; j < 2; j++) {
-            evbus_event *output = evbus_event_new("audit.seen");
-            ck_assert_int_eq(evbus_event_set_input(output, event), 0);
-            ck_assert_int_ge(evbus_publish_event(bus, output, 0), 0);
-            evbus_event_unref(output);
-        }
+        publish_for(event, "audit.seen");
+        publish_for(event, "audit.seen");
         evbus_events_finish(&event, 1);
     }
     end_overflow(queue);
@@ -336,6 +340,22 @@ START_TEST(producer_that_also_pulls_is_no_cycle)
     produce_and_pull(2, false);
     produce_and_pull(20, true);
     produce_and_pull(5000, true);
+}
+END_TEST
+
+/* A garbage collector releases the publisher's reference late, on the thread that has pulled. */
+START_TEST(producer_that_names_a_kept_event_is_no_cycle)
+{
+    evbus_queue *queue = open_small_queue("row", NULL);
+    evbus_event *first = evbus_event_new("row");
+    ck_assert_int_ge(evbus_publish_event(bus, first, 0), 0);
+    evbus_event *kept = take(queue);
+    evbus_event_unref(first);
+    for (int i = 0; i < 5000; i++)
+        publish_for(kept, "row");
+    evbus_event_unref(kept);
+    end_overflow(queue);
+    LOGGED(0, "cycle");
 }
 END_TEST
 
@@ -488,6 +508,7 @@ int main(int argc, char **argv)
     ADD(cycle_of_a_queue_consumer_is_named);
     ADD(cycle_of_named_inputs_is_named);
     ADD(producer_that_also_pulls_is_no_cycle);
+    ADD(producer_that_names_a_kept_event_is_no_cycle);
     ADD(cycle_is_not_blamed_for_another_flood);
     ADD(leader_that_stops_polling);
     ADD(follower_has_no_polls_to_lose);
