@@ -20,7 +20,7 @@ from ._answer import in_handler
 from ._event import Event
 from ._group import Group
 from ._handler import Callback, Handler, Spec, Trace
-from ._inputs import in_job, inherit, tie_to_input
+from ._inputs import in_job, inherit, name_trigger, tie_to_input
 from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
 from ._lib import BusHandle, Code, api, error, lib
@@ -613,6 +613,8 @@ def _event(
         event._set_cause(cause)
     if bus.inherits:
         inherit(event)
+    else:
+        name_trigger(event, bus.has_pulled)
     return event
 
 

@@ -82,6 +82,7 @@ class Event:
     _refused = False
     _completed = False
     _in_handler = False  # of an event that _inputs.py tracks
+    _has_returned = False  # the handler of an untracked event has ended
     _is_input = False
     _is_job = False
     _cause: Optional[weakref.ref[Event]] = None

@@ -8,13 +8,14 @@ import contextvars
 import inspect
 import itertools
 import threading
+import weakref
 from contextlib import suppress
 from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Tuple
 
 from ._answer import this_thread
 from ._connections import Connections
 from ._event import Event
-from ._inputs import enter_event
+from ._inputs import enter_event, trigger
 from ._isolation import Eraser, local_eraser
 from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
 from ._options import SHARED, Options, log, option_string, refuse_resumable
@@ -91,7 +92,10 @@ class Handler(Subscription):
     def _call(self, event: Event) -> int:
         """Call a plain function. LATER: it has returned a future, or completes the event itself."""
         if not self._is_tracked:
-            return self._call_function(event)
+            trigger.set(weakref.ref(event))
+            result = self._call_function(event)
+            event._has_returned = True
+            return result
         event._in_handler = True
         enter_event(event, self._has_inputs, self._in_group)
         result = self._call_function(event)

@@ -116,6 +116,7 @@ class BusHandle(Handle):
     close_timeout = 0.0
     publish_wait = 0.0
     inherits = False  # the setting correlation.inherit
+    has_pulled = False  # the program has taken an event from an iterator
     keeps_thread_locals = False
     server: Optional[str] = None  # the address of its Redis, unless that is memory://
     handlers: Set[Any]  # the subscriptions that may still call a handler

@@ -13,7 +13,7 @@ from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, Optional,
 
 from ._answer import patient
 from ._event import Event
-from ._inputs import enter_event
+from ._inputs import enter_event, trigger
 from ._isolation import await_in, on_new_thread
 from ._lib import BusHandle, Code, Error, EventHandle, SubHandle, api, error, lib
 from ._options import SHARED, Options, log, option_string, refuse_resumable
@@ -144,6 +144,9 @@ class Events(Subscription):
             enter_event(event, self._has_inputs, self._in_group)
             if self._ends_by_itself:
                 self._last = weakref.ref(event)
+        elif not self._explicit:
+            trigger.set(weakref.ref(event))
+        self._bus.has_pulled = True
         return event
 
     def _finish_last(self) -> None:

@@ -9,12 +9,13 @@ import functools
 import inspect
 import signal
 import traceback
+import weakref
 from contextlib import nullcontext
 from typing import List, Optional
 
 from ._event import Event
 from ._handler import Handler, Spec, refuse_unfinished
-from ._inputs import enter_event
+from ._inputs import enter_event, trigger
 from ._isolation import await_in
 from ._lib import BusHandle, Code, error, lib
 from ._memory import memory
@@ -232,6 +233,8 @@ class _Run:
             if handler._is_tracked:
                 event._in_handler = True
                 context.run(enter_event, event, handler._has_inputs, handler._in_group)
+            else:
+                context.run(trigger.set, weakref.ref(event))
             try:
                 await await_in(context, call(event))
                 if handler._manual:
@@ -248,6 +251,8 @@ class _Run:
                 if handler._is_tracked:
                     event._in_handler = False
                     event._completed |= not handler._manual
+                else:
+                    event._has_returned = True
 
     async def _call(self, event: Event) -> None:
         spec = self._handler.spec
