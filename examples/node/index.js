@@ -6,7 +6,7 @@ const { Answers } = require('./answers.js');
 const { closeBus } = require('./closing.js');
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
 const { deliveryOf, Event, letterHandle, readEvents } = require('./event.js');
-const { currentInput } = require('./inputs.js');
+const { currentInput, trigger } = require('./inputs.js');
 const { ERROR, toLog, WARNING } = require('./log.js');
 const { reword } = require('./messages.js');
 const {
@@ -177,7 +177,7 @@ class Bus {
     const cause = deliveryOf(fields.cause);
     const exemption = input?.isJob || cause?.isJob ? FOLLOW_UP : 0;
     return this.#send(type, data, fields, (event) => {
-      input?.tie(event);
+      (input ?? trigger.delivery)?.tie(event);
       cause?.tie(event); // it takes precedence while it is unfinished
       const call = { event, type, flags: flags | exemption };
       return run(call, () => void check(C.evbus_publish_event(this.handle, event, call.flags)));

@@ -37,4 +37,7 @@ function currentInput() {
   return input && (input.isInHandler || input.handle !== null) ? input : undefined;
 }
 
-module.exports = { currentInput, forgetSubscription, handleInput };
+/** The event of an untracked handler, until its first await. The library needs it only to name a cycle. */
+const trigger = { /** @type {Delivery | undefined} */ delivery: undefined };
+
+module.exports = { currentInput, forgetSubscription, handleInput, trigger };

@@ -6,7 +6,7 @@ const { performance } = require('node:perf_hooks');
 const { setImmediate } = require('node:timers/promises');
 const { Deliveries } = require('./delivery.js');
 const { readEvents, toReason } = require('./event.js');
-const { forgetSubscription, handleInput } = require('./inputs.js');
+const { forgetSubscription, handleInput, trigger } = require('./inputs.js');
 const { WARNING } = require('./log.js');
 const { C, ECLOSED, EvbusError, text, waitFor } = require('./native.js');
 const { readOptions } = require('./options.js');
@@ -288,15 +288,18 @@ class Subscription {
     try {
       if (this.#host.inherits) delivery.ids = causeIds(event);
       const isTracked = this.#options.isReliable || this.#host.inherits;
+      if (!isTracked) trigger.delivery = delivery;
       const result = isTracked
         ? handleInput(this, delivery, () => handler.handle(event, delivery))
         : handler.handle(event, delivery);
+      trigger.delivery = undefined;
       if (typeof result?.then === 'function')
         return Promise.resolve(result).then(
           () => this.#succeed(delivery),
           (error) => this.#fail(handler, event, delivery, error),
         );
     } catch (error) {
+      trigger.delivery = undefined;
       return this.#fail(handler, event, delivery, error);
     }
     this.#succeed(delivery);
