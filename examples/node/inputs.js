@@ -38,6 +38,6 @@ function currentInput() {
 }
 
 /** The event of an untracked handler, until its first await. The library needs it only to name a cycle. */
-const trigger = { /** @type {Delivery | undefined} */ delivery: undefined };
+const trigger = { delivery: /** @type {Delivery | undefined} */ (undefined) };
 
 module.exports = { currentInput, forgetSubscription, handleInput, trigger };
