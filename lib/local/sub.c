@@ -10,8 +10,6 @@
 #include <errno.h>
 #include <evbus.h>
 
-enum { LOOK_MS = 100 };
-
 static void item_drop(struct evb_fifo_item *item)
 {
     evbus_event_unref(item->event);
@@ -126,7 +124,7 @@ int evb_sub_wait(evbus_sub *sub, int64_t deadline_ms)
 
 /* ENDING -> ENDED, by whoever finds that no handler runs any more. on_free comes before ENDED, so
  * that nothing of the caller's is touched once evbus_unsubscribe() has returned. */
-static EVB_NOINLINE void try_end(evbus_sub *sub)
+EVB_NOINLINE void evb_sub_try_end(evbus_sub *sub)
 {
     evb_hazard_barrier();
     if (evb_hazard_held(sub))
@@ -164,7 +162,7 @@ void evb_sub_end(evbus_sub *sub)
         sub->extra->flow->end(sub->extra->flow);
     }
     if (atomic_load(&sub->state) == EVB_SUB_ENDING)
-        try_end(sub);
+        evb_sub_try_end(sub);
     evb_sub_unref(sub);
 }
 
@@ -173,39 +171,6 @@ void evb_sub_leave(evbus_sub *sub)
     if (sub->source == EVB_SOURCE_BUS && atomic_load(&sub->state) == EVB_SUB_LIVE)
         atomic_store(&sub->discards, true);
     evb_sub_end(sub);
-}
-
-static bool has_ended(const evbus_sub *sub)
-{
-    return atomic_load(&sub->state) == EVB_SUB_ENDED;
-}
-
-bool evb_sub_is_settled(const evbus_sub *sub)
-{
-    return has_ended(sub) && (!sub->extra->flow || atomic_load(&sub->extra->flow->waiting) == 0);
-}
-
-static void wait_until(evbus_sub *sub, int64_t deadline_ms)
-{
-    int rc = 0;
-    pthread_mutex_lock(&sub->lock);
-    while (!has_ended(sub) && rc != ETIMEDOUT)
-        rc = evb_sub_wait(sub, deadline_ms);
-    pthread_mutex_unlock(&sub->lock);
-}
-
-int evb_sub_wait_ended(evbus_sub *sub, int timeout_ms)
-{
-    int64_t deadline_ms = evb_deadline_ms(timeout_ms);
-    if (evb_thread_in_callback())
-        return 0;
-    do { /* a thread that was ended inside the handler tells nobody: this one looks */
-        int64_t look_ms = evb_deadline_ms(LOOK_MS);
-        wait_until(sub, look_ms < deadline_ms ? look_ms : deadline_ms);
-        if (!has_ended(sub))
-            try_end(sub);
-    } while (!has_ended(sub) && evb_time_left_ms(deadline_ms) != 0);
-    return has_ended(sub) ? 0 : evb_fail(EVBUS_ETIMEDOUT, "a handler still runs");
 }
 
 void evb_time_delivery(struct evb_metrics *metrics, const evbus_event *event)
@@ -372,7 +337,7 @@ static inline __attribute__((always_inline)) void call(evbus_sub *sub, const str
     }
     evb_hazard_set(thread, by->slot, NULL);
     if (atomic_load(&sub->state) == EVB_SUB_ENDING)
-        try_end(sub);
+        evb_sub_try_end(sub);
 }
 
 static void sub_call(evbus_sub *sub, evbus_event *event, struct evb_thread *thread)
@@ -708,7 +673,7 @@ static void ask(evbus_sub *sub, int workers)
  * subscription alive. */
 static bool is_cleared(const evbus_sub *sub)
 {
-    return !sub->lanes->workers && has_ended(sub);
+    return !sub->lanes->workers && atomic_load(&sub->state) == EVB_SUB_ENDED;
 }
 
 /* As evb_sub_put(). */

@@ -265,6 +265,8 @@ bool evb_sub_deliver(evbus_sub *sub, evbus_event *event, unsigned how, struct ev
 /* To one after the other; the reference goes to the last. */
 bool evb_sub_deliver_all(evbus_sub *const subs[], size_t count, evbus_event *event, unsigned how,
                          struct evb_thread *thread);
+/* Completes the end of an ending subscription, unless a handler still runs. */
+void evb_sub_try_end(evbus_sub *sub);
 void evb_sub_end(evbus_sub *sub);   /* no handler starts after it */
 void evb_sub_leave(evbus_sub *sub); /* the same at the program's request: its backlog is dropped */
 /* Lock held: wakes who waits here. */
