@@ -15,7 +15,7 @@
     ROW(replay)                                                                                    \
     ROW(group)                                                                                     \
     ROW(status) /* the last with a place in subscriptions */                                       \
-    ROW(backoff)                                                                                   \
+    ROW(durable_backoff)                                                                           \
     ROW(batch)                                                                                     \
     ROW(request) /* takes what is left on the node's own channel */                                \
     ROW(history)                                                                                   \

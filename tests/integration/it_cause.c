@@ -1,6 +1,7 @@
 /* it_cause.c - correlation.inherit: which events get the ids of the event being handled. */
 #include "harness/bus.h"
 #include "harness/suite.h"
+#include "harness/until.h"
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>

@@ -26,7 +26,7 @@ static struct backoff *backoff_of(const evbus_sub *sub) /* NULL: it does not ret
 
 static struct evb_node *backoffs_of(const struct evbus *bus)
 {
-    return bus->part[EVB_PART_backoff];
+    return bus->part[EVB_PART_durable_backoff];
 }
 
 static void let_go(struct backoff *backoff)
@@ -131,11 +131,11 @@ static int open_backoffs(struct evbus *bus)
     return 0;
 }
 
-const struct evb_feature evb_feature_backoff = {.state = sizeof(struct evb_node),
-                                                .open = open_backoffs,
-                                                .progress = look,
-                                                .close = close_backoffs,
-                                                .attach = attach,
-                                                .start = start,
-                                                .ended = on_ended,
-                                                .detach = detach};
+const struct evb_feature evb_feature_durable_backoff = {.state = sizeof(struct evb_node),
+                                                        .open = open_backoffs,
+                                                        .progress = look,
+                                                        .close = close_backoffs,
+                                                        .attach = attach,
+                                                        .start = start,
+                                                        .ended = on_ended,
+                                                        .detach = detach};
