@@ -240,8 +240,7 @@ static inline void plan(const struct evbus *bus, const evbus_event *event, int t
     struct evb_input *input = evb_input_find(bus, event);
     if (!input)
         return;
-    if (atomic_load(&input->run.refusals))
-        evb_shortage_note_publish(input, event, flags);
+    evb_shortage_note_publish(input, event, flags);
     publish->follows = !(flags & EVBUS_BATCH) && is_awaitable(bus, event, publish);
     if (publish->follows)
         publish->input = input;

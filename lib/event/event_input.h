@@ -18,22 +18,23 @@ struct evb_run { /* what local/shortage.c knows of one delivery, or of one pull 
     int shortages; /* earlier deliveries that were short of room */
     int inputs;
 
-    /* written when it begins, before `alone_since_us` */
+    /* written when it begins, before `began_us` */
     unsigned overlaps;       /* the flow's count */
-    bool had_outbox;         /* its follow-ups could fill the whole outbox */
-    const void *found_empty; /* only compared: an obstacle that was empty; or NULL */
+    const void *found_empty; /* only compared: an obstacle that was empty, if it began alone */
 
     /* atomic */
-    _Atomic int64_t alone_since_us; /* monotonic; 0: not begun, not alone, or hit by an outage */
-    atomic_bool wants_solo;         /* it counts in the flow's `solo_inputs` */
-    atomic_bool excused;            /* it has failed after a passing shortage of room */
-    atomic_int failures;            /* of its inputs */
-    atomic_int refusals;            /* of events that the program has not published again */
-    /* of the last refusal */
+    _Atomic int64_t began_us;      /* monotonic; 0: not begun, or hit by an outage */
+    _Atomic int64_t pending, peak; /* the outbox share of its unsent follow-ups, and the largest */
+    atomic_int published;          /* publish calls that could be refused */
+    atomic_bool wants_solo;        /* it counts in the flow's `solo_inputs` */
+    atomic_bool excused;           /* it has failed after a passing shortage of room */
+    atomic_int failures;           /* of its inputs */
+    atomic_int refusals;           /* of events that the program has not published again */
+    const void *_Atomic ignored;   /* only compared: an obstacle that refused optional output */
+    /* of the last other refusal */
     atomic_int loss;                /* EVB_FLOW_*: what a failure would mean */
-    _Atomic uint32_t event;         /* a hash */
-    _Atomic int64_t share;          /* of a follow-up; else 0 */
-    const void *_Atomic refused_by; /* only compared */
+    _Atomic uint32_t event, type;   /* hashes */
+    const void *_Atomic refused_by; /* only compared; NULL: it was a follow-up */
 };
 
 struct evb_input {

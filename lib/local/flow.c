@@ -87,20 +87,11 @@ void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed)
         atomic_store(&flow->expected, decayed > EVB_WHOLE_OUTBOX / NEGLIGIBLE ? decayed : 0);
 }
 
-static bool was_short(const struct evb_flow *flow)
-{
-    return atomic_load(&flow->expected) > 0 || atomic_load(&flow->solo);
-}
-
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share)
 {
-    return was_short(flow) && atomic_load(&flow->pending) + share <= EVB_WHOLE_OUTBOX;
-}
-
-bool evb_flow_has_whole_outbox(const struct evb_flow *flow)
-{
-    return atomic_load(&flow->pending) == 0 &&
-           (was_short(flow) || atomic_load(flow->all->reserved) == 0);
+    bool was_short =
+        atomic_load(&flow->expected) || atomic_load(&flow->width) || atomic_load(&flow->solo);
+    return was_short && atomic_load(&flow->pending) + share <= EVB_WHOLE_OUTBOX;
 }
 
 bool evb_flow_is_exempt(const struct evb_flow *flow)

@@ -52,6 +52,12 @@ struct evb_pause {               /* zeroed: none has begun */
     bool is_contested;           /* other publishers take the room that becomes free */
 };
 
+struct evb_optional {     /* output without which the handler succeeds */
+    const void *obstacle; /* only compared */
+    uint64_t types;       /* a bit for the hash of each */
+    int credit;           /* successes less failures after its refusal */
+};
+
 struct evb_flows { /* of a bus */
     /* fixed after init */
     const _Atomic int64_t *reserved; /* borrowed: the share of its outbox that follow-ups have */
@@ -97,11 +103,9 @@ struct evb_flow {
     atomic_int width;         /* the limit of `calls`; 0: none */
     atomic_uint overlaps;     /* calls that began beside another */
     _Atomic uint32_t returning[EVB_FLOW_RETURNING]; /* a cache of inputs that were short of room */
-    /* Only compared: obstacles despite whose refusal the handler has succeeded. */
-    const void *_Atomic optional[EVB_FLOW_OPTIONAL];
-    atomic_uint optional_count;
 
     /* under the subscription's lock */
+    struct evb_optional optional[EVB_FLOW_OPTIONAL];
     struct evb_obstacle obstacle;         /* ref: of the last refusal */
     int64_t reported_ms[EVB_FLOW_LOSSES]; /* monotonic: when a loss was last logged */
     int64_t unreported[EVB_FLOW_LOSSES];  /* losses since then */
@@ -134,8 +138,6 @@ void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed);
 /* Whether a follow-up may exceed what other subscriptions have left of the outbox. This lets a call
  * that has overflowed succeed when it is repeated. */
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share);
-/* Whether a call that starts now could fill its bus's outbox with follow-ups. */
-bool evb_flow_has_whole_outbox(const struct evb_flow *flow);
 bool evb_flow_is_exempt(const struct evb_flow *flow); /* nothing blocks it now */
 bool evb_flow_is_blocked(const struct evb_flow *flow);
 bool evb_flow_waits_for_room(const struct evb_flow *flow); /* it is blocked by a pause */

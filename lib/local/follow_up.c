@@ -116,7 +116,7 @@ static bool must_repeat(const struct evb_input *input, const struct evb_input *r
     if (is_clear(run))
         return false;
     bool overflowed = atomic_load(&run->overflowed), lost = atomic_load(&run->lost);
-    bool too_much = overflowed && evb_shortage_is_too_much(run, atomic_load(&run->output));
+    bool too_much = overflowed && evb_shortage_is_too_much(run, 0);
     if (overflowed || lost)
         flow_of(run)->all->report(run->sub, too_much     ? EVB_FLOW_TOO_MUCH
                                             : overflowed ? EVB_FLOW_OVERFLOW
@@ -200,6 +200,9 @@ void evb_input_add(struct evb_input *input, int64_t share, bool awaited)
 {
     if (atomic_load(&input->output) <= EVB_WHOLE_OUTBOX) /* it only matters up to there */
         atomic_fetch_add(&input->output, share);
+    int64_t pending = atomic_fetch_add(&input->run.pending, share) + share;
+    if (pending > atomic_load(&input->run.peak))
+        atomic_store(&input->run.peak, pending);
     evb_flow_add(flow_of(input), share);
     if (awaited)
         atomic_fetch_add(&input->unsafe, 1);
@@ -234,6 +237,7 @@ void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum
         atomic_store(&input->lost, true);
     if (awaited && atomic_fetch_sub(&input->unsafe, 1) == 1)
         post_waiters(input);
+    atomic_fetch_sub(&input->run.pending, share);
     evb_flow_release(flow_of(input), share);
     evb_input_unref(input);
 }
@@ -261,9 +265,11 @@ struct evb_input *evb_input_begin_pull(evbus_event *const events[], int count)
     return batch;
 }
 
-void evb_input_end_pull(struct evb_input *input)
+int evb_input_end_pull(struct evb_input *input)
 {
-    if (input && input->run.inputs > 1 && !is_inherited(input))
+    if (input->run.inputs > 1 && !is_inherited(input))
         evb_shortage_finish(input);
+    int most = evb_shortage_pull_most(input);
     evb_input_unref(input);
+    return most;
 }

@@ -164,10 +164,10 @@ void evb_pull_note(struct evb_thread *thread, const evbus_queue *queue, evbus_ev
     pthread_mutex_unlock(&thread->pull_lock);
 }
 
-void evb_pull_end(struct evb_thread *thread, const evbus_queue *queue)
+int evb_pull_end(struct evb_thread *thread, const evbus_queue *queue)
 {
     if (!atomic_load(&thread->pulls))
-        return;
+        return -1;
     pthread_mutex_lock(&thread->pull_lock);
     struct evb_pull *_Atomic *link = &thread->pulls, *pull;
     while ((pull = *link) && pull->queue != queue)
@@ -176,8 +176,9 @@ void evb_pull_end(struct evb_thread *thread, const evbus_queue *queue)
         *link = pull->next;
     pthread_mutex_unlock(&thread->pull_lock);
     if (!pull)
-        return;
-    evb_input_end_pull(pull->input);
+        return -1;
+    int most = pull->input ? evb_input_end_pull(pull->input) : -1;
     evbus_event_unref(pull->ids);
     evb_free(pull);
+    return most;
 }

@@ -23,7 +23,8 @@ bool evb_trigger_find(struct evb_thread *thread, const void *bus, const evbus_ev
 /* The thread has taken these events from the queue. `is_cause`: there is one, and it is a cause. */
 void evb_pull_note(struct evb_thread *thread, const evbus_queue *queue, evbus_event *const events[],
                    int count, bool is_cause);
-/* The thread pulls from the queue again, or the queue is freed. */
-void evb_pull_end(struct evb_thread *thread, const evbus_queue *queue);
+/* The thread pulls from the queue again, or the queue is freed. Returns how many events
+ * a pull may take from now on; 0: no limit; -1: as before. */
+int evb_pull_end(struct evb_thread *thread, const evbus_queue *queue);
 
 #endif

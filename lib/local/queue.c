@@ -836,6 +836,19 @@ static EVB_NOINLINE bool watch_pulled(evbus_queue *queue, struct evb_thread *thr
     return alone;
 }
 
+/* Returns how many events the next pull may take: fewer after its handlers were short of room. */
+static inline int end_pull(evbus_queue *queue, struct evb_thread *thread, int max)
+{
+    int most = atomic_load_explicit(&thread->pulls, memory_order_relaxed)
+                   ? evb_pull_end(thread, queue)
+                   : -1;
+    if (most >= 0)
+        atomic_store_explicit(&queue->pull_most, most, memory_order_relaxed);
+    else
+        most = atomic_load_explicit(&queue->pull_most, memory_order_relaxed);
+    return most && most < max ? most : max;
+}
+
 int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **events, int64_t *tags,
                           int max)
 {
@@ -855,7 +868,7 @@ int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **even
         return EVBUS_ENOMEM;
     if (!atomic_load(&queue->sealed))
         evb_queue_settle(pending_of(queue), thread);
-    evb_pull_end(thread, queue);
+    max = end_pull(queue, thread, max);
     bool has_inputs = false;
     int64_t deadline_ms = 0;
     int n, most = max < PULL_MOST ? max : PULL_MOST;

@@ -44,6 +44,8 @@ struct evbus_queue {
     struct evb_limits prefetch, burst;
     bool may_drop; /* the program has chosen full=drop-* */
 
+    atomic_int pull_most; /* see evb_pull_end() */
+
     /* under lock */
     pthread_mutex_t lock;
     pthread_cond_t filled;

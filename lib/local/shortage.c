@@ -5,7 +5,10 @@
 
 /* lib/DESIGN.md gives the reasons. */
 enum { PATIENCE_MS = 250, TIMEOUTS_MOST = 8 };
-enum { ALONE_FROM = 3, SHORTAGES_MOST = 3 /* a mask */ };
+enum { ALONE_FROM = 3, OVERSIZED = 7 }; /* `shortages`; the latter is also its mask */
+enum { CREDIT_LEAST = 2, CREDIT_MOST = 1000 };
+enum { SPARE_WIDTH = 8 * EVB_FLOW_CALL }; /* above the peak, before the limit is lifted */
+enum { OWN_PART = 8 };    /* one event can enter a queue for several subscriptions */
 enum { CHAIN_MOST = 16 }; /* subscriptions that wait for each other */
 
 static struct evb_flow *flow_of(const struct evb_input *input)
@@ -75,12 +78,47 @@ static bool waits_for_itself(struct evb_flow *flow)
     return is_cycle;
 }
 
-static bool is_optional(struct evb_flow *flow, const void *obstacle)
+/* ---- optional output ---- */
+
+static uint64_t bit_of(uint32_t type)
 {
-    for (int i = 0; i < EVB_FLOW_OPTIONAL; i++)
-        if (atomic_load(&flow->optional[i]) == obstacle)
-            return true;
-    return false;
+    return UINT64_C(1) << type % 64;
+}
+
+/* The obstacle's row, or else the least proven one. Lock held. */
+static struct evb_optional *optional_of(struct evb_flow *flow, const void *obstacle)
+{
+    struct evb_optional *weakest = flow->optional;
+    for (struct evb_optional *row = weakest; row < flow->optional + EVB_FLOW_OPTIONAL; row++) {
+        if (row->obstacle == obstacle)
+            return row;
+        weakest = row->credit < weakest->credit ? row : weakest;
+    }
+    return weakest;
+}
+
+static bool is_optional(struct evb_flow *flow, const void *obstacle, uint32_t type)
+{
+    pthread_mutex_lock(&flow->sub->lock);
+    const struct evb_optional *row = optional_of(flow, obstacle);
+    bool is = row->obstacle == obstacle && row->credit >= CREDIT_LEAST && row->types & bit_of(type);
+    pthread_mutex_unlock(&flow->sub->lock);
+    return is;
+}
+
+/* True: that obstacle's output of these types is optional now. */
+static bool add_credit(struct evb_flow *flow, const void *obstacle, uint64_t types, int credit)
+{
+    pthread_mutex_lock(&flow->sub->lock);
+    struct evb_optional *row = optional_of(flow, obstacle);
+    if (row->obstacle != obstacle)
+        *row = (struct evb_optional){.obstacle = obstacle};
+    row->types |= types;
+    if (row->credit + credit >= 0 && row->credit + credit <= CREDIT_MOST)
+        row->credit += credit;
+    bool is = row->credit >= CREDIT_LEAST;
+    pthread_mutex_unlock(&flow->sub->lock);
+    return is;
 }
 
 /* ---- the inputs that are to come back ---- */
@@ -88,14 +126,14 @@ static bool is_optional(struct evb_flow *flow, const void *obstacle)
 /* An entry has an input's name, and its number of shortages in the lowest bits. */
 static _Atomic uint32_t *entry_of(const struct evb_input *input)
 {
-    return &flow_of(input)->returning[input->run.name / (SHORTAGES_MOST + 1) % EVB_FLOW_RETURNING];
+    return &flow_of(input)->returning[input->run.name / (OVERSIZED + 1) % EVB_FLOW_RETURNING];
 }
 
 static uint32_t name_of(const evbus_event *event)
 {
     struct evb_text text = event->id.length ? event->id : event->data;
     uint64_t hash = text.length ? evb_hash(text.ptr, text.length) : 0;
-    return (uint32_t)hash & ~(uint32_t)SHORTAGES_MOST;
+    return (uint32_t)hash & ~(uint32_t)OVERSIZED;
 }
 
 void evb_shortage_arrive(struct evb_input *input, const evbus_event *event)
@@ -104,8 +142,8 @@ void evb_shortage_arrive(struct evb_input *input, const evbus_event *event)
     input->run.inputs = 1;
     input->run.name = name_of(event);
     uint32_t shortages = atomic_load(entry_of(input)) ^ input->run.name;
-    input->run.shortages = shortages <= SHORTAGES_MOST ? (int)shortages : 0;
-    if (input->run.shortages < ALONE_FROM)
+    input->run.shortages = shortages <= OVERSIZED ? (int)shortages : 0;
+    if (input->run.shortages != ALONE_FROM)
         return;
     atomic_store(&input->run.wants_solo, true);
     atomic_fetch_add(&flow->solo_inputs, 1);
@@ -118,21 +156,34 @@ static void begin(struct evb_input *input, bool alone)
     struct evb_flow *flow = flow_of(input);
     if (input->run.shortages)
         atomic_store(entry_of(input), 0);
-    if (!alone)
-        return;
-    struct evb_obstacle known = get_obstacle(flow), own = {.bus = input->sub->keeper};
-    struct evb_obstacle obstacle = known.bus ? known : own;
-    input->run.found_empty = flow->all->measure(obstacle).events == 0 ? identify(obstacle) : NULL;
-    release(flow, known);
-    input->run.had_outbox = evb_flow_has_whole_outbox(flow);
-    atomic_store_explicit(&input->run.alone_since_us, evb_clock_mono_us(), memory_order_release);
+    if (alone) {
+        struct evb_obstacle known = get_obstacle(flow), own = {.bus = input->sub->keeper};
+        struct evb_obstacle obstacle = known.bus ? known : own;
+        if (flow->all->measure(obstacle).events == 0)
+            input->run.found_empty = identify(obstacle);
+        release(flow, known);
+    }
+    atomic_store_explicit(&input->run.began_us, evb_clock_mono_us(), memory_order_release);
+}
+
+static void note_peak(struct evb_flow *flow, int inputs)
+{
+    if (inputs > atomic_load(&flow->peak))
+        atomic_store(&flow->peak, inputs);
 }
 
 void evb_shortage_begin_pull(struct evb_input *input, int inputs)
 {
     input->run.inputs = inputs;
     input->run.overlaps = atomic_load(&flow_of(input)->overlaps);
+    note_peak(flow_of(input), inputs);
     begin(input, true);
+}
+
+int evb_shortage_pull_most(const struct evb_input *input)
+{
+    const struct evb_flow *flow = flow_of(input);
+    return atomic_load(&flow->solo) ? 1 : atomic_load(&flow->width) / EVB_FLOW_CALL;
 }
 
 void evb_shortage_begin_call(struct evb_input *input)
@@ -142,8 +193,7 @@ void evb_shortage_begin_call(struct evb_input *input)
     int others = atomic_fetch_add(&flow->calls, 1);
     if (others > 0)
         atomic_fetch_add(&flow->overlaps, 1);
-    if (others >= atomic_load(&flow->peak))
-        atomic_store(&flow->peak, others + 1);
+    note_peak(flow, others + 1);
     begin(input, others == 0);
 }
 
@@ -152,18 +202,10 @@ void evb_shortage_end_call(struct evb_input *input)
     atomic_fetch_sub(&flow_of(input)->calls, 1);
 }
 
-static void check_overlaps(struct evb_input *input)
-{
-    if (atomic_load(&input->run.alone_since_us) &&
-        atomic_load(&flow_of(input)->overlaps) != input->run.overlaps)
-        atomic_store(&input->run.alone_since_us, 0);
-}
-
 /* `solo` outlasts an input that leaves unstarted: its source may offer it again at once. */
 void evb_shortage_close(struct evb_input *input)
 {
     struct evb_flow *flow = flow_of(input);
-    check_overlaps(input);
     if (!atomic_load(&flow->solo))
         return;
     evb_shortage_leave(input);
@@ -183,16 +225,34 @@ void evb_shortage_leave(struct evb_input *input)
 
 void evb_shortage_note_outage(struct evb_input *input, int64_t interrupted_us)
 {
-    if (interrupted_us >= atomic_load(&input->run.alone_since_us))
-        atomic_store(&input->run.alone_since_us, 0);
+    if (interrupted_us >= atomic_load(&input->run.began_us))
+        atomic_store(&input->run.began_us, 0);
 }
 
+bool evb_shortage_is_too_much(const struct evb_input *input, int64_t share)
+{
+    return atomic_load(&input->run.peak) + share > EVB_WHOLE_OUTBOX &&
+           atomic_load(&input->run.began_us);
+}
+
+/* Whether the run has filled the obstacle by itself. Events of batches are not counted. */
+static bool has_filled(const struct evb_input *input, struct evb_obstacle obstacle)
+{
+    const struct evb_run *run = &input->run;
+    struct evb_flow *flow = flow_of(input);
+    int64_t published = atomic_load(&run->published);
+    return atomic_load(&run->began_us) && run->found_empty == identify(obstacle) &&
+           run->overlaps == atomic_load(&flow->overlaps) &&
+           (!published || published * OWN_PART >= flow->all->measure(obstacle).events);
+}
+
+/* A pull of several inputs can be repeated with fewer. */
 static bool is_lasting(const struct evb_input *input, const struct evb_refusal *refusal)
 {
-    if (refusal->share)
-        return evb_shortage_is_too_much(input, atomic_load(&input->output) + refusal->share);
-    return atomic_load(&input->run.alone_since_us) &&
-           input->run.found_empty == identify(refusal->obstacle);
+    if (input->run.shortages == OVERSIZED || input->run.inputs > 1)
+        return input->run.inputs == 1;
+    return refusal->share ? evb_shortage_is_too_much(input, refusal->share)
+                          : has_filled(input, refusal->obstacle);
 }
 
 static uint32_t hash_of(const evbus_event *event)
@@ -206,13 +266,15 @@ void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refu
 {
     struct evb_run *run = &input->run;
     struct evb_obstacle obstacle = refusal->share ? (struct evb_obstacle){0} : refusal->obstacle;
-    if (obstacle.bus && is_optional(flow_of(input), identify(obstacle)))
+    uint32_t type = evb_event_type_hash(refusal->event);
+    if (obstacle.bus && is_optional(flow_of(input), identify(obstacle), type)) {
+        atomic_store(&run->ignored, identify(obstacle));
         return;
-    check_overlaps(input);
+    }
     evb_shortage_note_outage(input, refusal->interrupted_us);
     set_obstacle(flow_of(input), obstacle);
     bool lasts = is_lasting(input, refusal);
-    atomic_store(&run->share, refusal->share);
+    atomic_store(&run->type, type);
     atomic_store(&run->refused_by, identify(obstacle));
     atomic_store(&run->event, hash_of(refusal->event));
     atomic_fetch_add(&run->refusals, 1);
@@ -225,22 +287,19 @@ void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refu
 void evb_shortage_note_publish(struct evb_input *input, const evbus_event *event, int flags)
 {
     struct evb_run *run = &input->run;
+    atomic_fetch_add_explicit(&run->published, 1, memory_order_relaxed);
+    if (atomic_load(&run->refusals) == 0)
+        return;
     uint32_t hash = hash_of(event);
     if (atomic_compare_exchange_strong(&run->event, &hash, 0) &&
         atomic_fetch_sub(&run->refusals, 1) == 1 && flags & EVBUS_NO_WAIT)
         atomic_store(&run->loss, EVB_FLOW_NO_LOSS);
 }
 
-bool evb_shortage_is_too_much(const struct evb_input *input, int64_t output)
-{
-    return output > EVB_WHOLE_OUTBOX && atomic_load(&input->run.alone_since_us) &&
-           input->run.had_outbox;
-}
-
 /* A run that began without room says nothing about its input. */
 void evb_shortage_remember(const struct evb_input *input)
 {
-    bool counts = input->run.shortages < SHORTAGES_MOST && !atomic_load(&flow_of(input)->is_stuck);
+    bool counts = input->run.shortages < ALONE_FROM && !atomic_load(&flow_of(input)->is_stuck);
     atomic_store(entry_of(input), input->run.name | (uint32_t)(input->run.shortages + counts));
 }
 
@@ -251,8 +310,10 @@ static void adjust_width(struct evb_flow *flow, int parts)
 {
     int peak = atomic_load(&flow->peak) * EVB_FLOW_CALL, width = atomic_load(&flow->width), next;
     do {
-        next = (width ? width : peak) + parts;
-        next = next < EVB_FLOW_CALL ? EVB_FLOW_CALL : next > peak ? 0 : next;
+        if (parts > 0 && !width)
+            return;
+        next = (parts < 0 && (!width || width > peak) ? peak : width) + parts;
+        next = next < EVB_FLOW_CALL ? EVB_FLOW_CALL : next > peak + SPARE_WIDTH ? 0 : next;
     } while (!atomic_compare_exchange_weak(&flow->width, &width, next));
 }
 
@@ -260,15 +321,12 @@ static void adjust_width(struct evb_flow *flow, int parts)
 static bool wait_for_room(const struct evb_input *input)
 {
     struct evb_flow *flow = flow_of(input);
-    int64_t share = atomic_load(&input->run.share);
-    if (share) {
-        evb_flow_note_call(flow, atomic_load(&input->output) + share, true);
-        return true;
-    }
-    atomic_store(&flow->paused, true);
-    if (waits_for_itself(flow)) {
-        set_obstacle(flow, (struct evb_obstacle){0});
-        return false;
+    if (atomic_load(&input->run.refused_by)) {
+        atomic_store(&flow->paused, true);
+        if (waits_for_itself(flow)) {
+            set_obstacle(flow, (struct evb_obstacle){0});
+            return false;
+        }
     }
     adjust_width(flow, -EVB_FLOW_CALL);
     return true;
@@ -285,9 +343,14 @@ bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *resu
         atomic_fetch_add(&batch->run.failures, 1);
     const struct evb_input *refused = batch && !atomic_load(&input->run.loss) ? batch : input;
     enum evb_flow_loss loss = (enum evb_flow_loss)atomic_load(&refused->run.loss);
+    const void *ignored = atomic_load(&refused->run.ignored);
+    if (loss == EVB_FLOW_NO_LOSS && ignored && !batch)
+        add_credit(flow_of(input), ignored, 0, -1);
     if (loss == EVB_FLOW_NO_LOSS || result->permanent)
         return false;
     bool passes = loss == EVB_FLOW_OUTBOX_FULL || loss == EVB_FLOW_BACKLOG_FULL;
+    if (!passes) /* its other attempts need no run of their own */
+        atomic_store(entry_of(input), input->run.name | OVERSIZED);
     if (passes && !(passes = wait_for_room(refused)))
         loss = EVB_FLOW_BACKLOG_TOO_SMALL;
     if (passes)
@@ -301,20 +364,20 @@ void evb_shortage_finish(const struct evb_input *input)
 {
     const struct evb_run *run = &input->run;
     struct evb_flow *flow = flow_of(input);
-    if (!atomic_load(&flow->has_obstacle) && !atomic_load(&flow->width))
+    const void *obstacle = atomic_load(&run->refused_by), *ignored = atomic_load(&run->ignored);
+    if (!ignored && !obstacle && !atomic_load(&flow->width))
         return;
     int failures = atomic_load(&run->failures);
     if (failures >= run->inputs)
         return;
-    const void *obstacle = atomic_load(&run->refused_by);
-    if (failures < atomic_load(&run->refusals) && obstacle && !is_optional(flow, obstacle)) {
-        unsigned slot = atomic_fetch_add(&flow->optional_count, 1) % EVB_FLOW_OPTIONAL;
-        atomic_store(&flow->optional[slot], obstacle);
-    }
+    if (ignored)
+        add_credit(flow, ignored, 0, 1);
+    if (obstacle && failures < atomic_load(&run->refusals) &&
+        add_credit(flow, obstacle, bit_of(atomic_load(&run->type)), 1))
+        set_obstacle(flow, (struct evb_obstacle){0}); /* which ends a pause */
     atomic_store(&flow->timeouts, 0);
     atomic_store(&flow->is_stuck, false);
-    if (atomic_load(&flow->width))
-        adjust_width(flow, 1);
+    adjust_width(flow, 1);
 }
 
 /* ---- the pause ---- */
@@ -340,8 +403,7 @@ static bool has_enough_room(struct evb_flow *flow, struct evb_level level)
 bool evb_shortage_may_resume(struct evb_flow *flow)
 {
     struct evb_obstacle obstacle = get_obstacle(flow);
-    bool counts = obstacle.bus && !is_optional(flow, identify(obstacle));
-    struct evb_level level = counts ? flow->all->measure(obstacle) : (struct evb_level){0};
+    struct evb_level level = obstacle.bus ? flow->all->measure(obstacle) : (struct evb_level){0};
     release(flow, obstacle);
     bool has_room = has_enough_room(flow, level);
     int timeouts = atomic_load(&flow->timeouts);

@@ -1,10 +1,10 @@
 /*
  * shortage.h - decides what a shortage of room means for an input (event/event_input.h).
  *
- * The input is redelivered, unless its run had all the room that it can ever get: it ran alone,
- * began with the outbox or backlog empty, and Redis was accepting events. An input that is short of
- * room three times is given such a run. Any thread, with no lock held unless noted. Lock: the
- * subscription's.
+ * The input is redelivered, unless its run had all the room that it can ever get while Redis was
+ * accepting events: its own follow-ups filled the outbox, or it ran alone and filled an empty outbox
+ * or backlog. An input that is short of room three times is given such a run. Any thread, with no
+ * lock held unless noted. Lock: the subscription's.
  */
 #ifndef EVB_SHORTAGE_H
 #define EVB_SHORTAGE_H
@@ -25,6 +25,8 @@ void evb_shortage_arrive(struct evb_input *input, const evbus_event *event);
 void evb_shortage_begin_pull(struct evb_input *input, int inputs);
 void evb_shortage_begin_call(struct evb_input *input);
 void evb_shortage_end_call(struct evb_input *input);
+/* How many events the next pull from this input's queue may take; 0: no limit. */
+int evb_shortage_pull_most(const struct evb_input *input);
 /* It is being closed; or freed, with or without that. Locks may be held. */
 void evb_shortage_close(struct evb_input *input);
 void evb_shortage_leave(struct evb_input *input);
@@ -32,19 +34,19 @@ void evb_shortage_leave(struct evb_input *input);
 /* The outbox of its output was last unable to send at this monotonic time. Locks may be held. */
 void evb_shortage_note_outage(struct evb_input *input, int64_t interrupted_us);
 void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refusal);
-/* A run with a refusal publishes an event, which may be the refused one again. */
+/* The run publishes an event, which may be a refused one again. */
 void evb_shortage_note_publish(struct evb_input *input, const evbus_event *event, int flags);
 
-/* Whether its follow-ups would overflow the outbox in any other run as well. */
-bool evb_shortage_is_too_much(const struct evb_input *input, int64_t output);
+/* Whether its follow-ups, and one more of `share`, would overflow the outbox in any other run too. */
+bool evb_shortage_is_too_much(const struct evb_input *input, int64_t share);
 /* It will be redelivered for lack of room. */
 void evb_shortage_remember(const struct evb_input *input);
 /* Call it with the program's result, before the input is closed. True: the failure follows a
  * passing shortage, so the input must be redelivered without using an attempt. evb_input_await()
  * then reports it as unsafe. NULL is fine. */
 bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *result);
-/* The input is to be acknowledged, or the pull of a batch has ended. If the handler has succeeded
- * despite a refusal, that obstacle excuses none of its failures any more. */
+/* The input is to be acknowledged, or the pull of a batch has ended. Output without which the handler
+ * keeps succeeding is optional: its refusal excuses no failure. */
 void evb_shortage_finish(const struct evb_input *input);
 
 /* Ends the pause if there is room, or to try another input. False: it goes on. Loop only. */

@@ -406,6 +406,97 @@ START_TEST(optional_receiver_does_not_stop_the_subscription)
 }
 END_TEST
 
+static int ignore_the_first_refusal(evbus_event *input)
+{
+    int rc = publish_some(input, 1);
+    return number_of(input) == OTHER ? 0 : rc;
+}
+
+START_TEST(one_ignored_refusal_does_not_make_the_output_optional)
+{
+    work = ignore_the_first_refusal;
+    start(workers[_i], open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    send_inputs(OTHER, OTHER + 1);
+    expect_count(&calls, 1, SOON);
+    send_inputs(0, INPUTS);
+    expect_count(&failures, 1, SOON);
+    start_draining();
+    expect_each_done_once(INPUTS);
+    stop();
+}
+END_TEST
+
+static void *fill_backlog(void *unused)
+{
+    publish_some(NULL, 2 * ROOM);
+    return unused;
+}
+
+/* As if another publisher had filled the backlog during the call. */
+static int publish_after_a_burst(evbus_event *input)
+{
+    if (calls == 1) {
+        pthread_t other;
+        pthread_mutex_lock(&drain_lock);
+        ck_assert_int_eq(pthread_create(&other, NULL, fill_backlog, NULL), 0);
+        pthread_join(other, NULL);
+    }
+    int rc = publish_some(input, 1);
+    if (calls == 1)
+        pthread_mutex_unlock(&drain_lock);
+    return rc;
+}
+
+/* The first refusal makes the backlog known, so the second run begins with it empty. */
+START_TEST(burst_of_another_publisher_costs_no_input)
+{
+    work = publish_after_a_burst;
+    start("durable=d deliver=workers", open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    send_inputs(0, 1);
+    expect_count(&calls, 1, SOON);
+    start_draining();
+    expect_each_done_once(1);
+    stop();
+}
+END_TEST
+
+/* Four jobs overflow the outbox, which is sent only between two pulls. */
+START_TEST(pull_of_several_jobs_gets_smaller)
+{
+    evbus_event *events[INPUTS];
+    int n;
+    bus = target = open_bus(server, "outbox.full", "reject");
+    queue = evbus_queue_open(bus, NULL);
+    sub = evbus_queue_subscribe(queue, "job.run", "group=g retries=0 ack=call", 0);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    send_inputs(0, INPUTS);
+    fan_out = 8;
+    for (struct wait wait = wait_for(SOON); evbus_queue_stat(queue, "depth") < INPUTS;)
+        ck_assert(wait_more(&wait));
+    while (done < INPUTS && evbus_stat(bus, "group_dead") == 0) {
+        ck_assert_int_ge(n = evbus_queue_next_many(queue, 100, events, NULL, INPUTS), 0);
+        server_stop(server);
+        int results[INPUTS];
+        for (int i = 0; i < n; i++)
+            results[i] = handle(NULL, events[i], NULL);
+        server_continue(server);
+        for (int i = 0; i < n; i++) {
+            ck_assert_int_eq(
+                results[i] ? evbus_event_nack(events[i], -1) : evbus_event_ack(events[i]), 0);
+            evbus_event_unref(events[i]);
+        }
+    }
+    ck_assert_int_ge(failures, 1);
+    expect_each_done_once(INPUTS);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+}
+END_TEST
+
 static void *flood(void *unused)
 {
     while (!is_fed)
@@ -562,6 +653,9 @@ int main(int argc, char **argv)
     add(suite, "ignored", handler_that_ignores_the_refusal_is_not_paused, KINDS);
     add(suite, "poison", job_that_fails_for_its_own_reason_is_still_buried, 1);
     add(suite, "optional", optional_receiver_does_not_stop_the_subscription, WORKERS - 1);
+    add(suite, "once", one_ignored_refusal_does_not_make_the_output_optional, KINDS);
+    add(suite, "burst", burst_of_another_publisher_costs_no_input, 1);
+    add(suite, "pull", pull_of_several_jobs_gets_smaller, 1);
     add(suite, "bulk", inputs_get_their_share_beside_a_bulk_publisher, KINDS);
     add(suite, "retried", failure_after_a_successful_retry_uses_an_attempt, 1);
     add(suite, "alone", call_that_alone_overflows_the_outbox_is_not_repeated, 2);
