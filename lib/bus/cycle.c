@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 
-/* A thread's first events are all sampled. The interval is prime, so that handlers that take turns
+/* A thread's first events are all sampled while they have a cause. The interval is prime, so that handlers that take turns
  * are sampled equally. */
-enum { FIRST_EVENTS = 1024, SAMPLE_EVERY = 61 };
+enum { FIRST_EVENTS = 1024, SAMPLE_EVERY = 61, UNCAUSED_EVERY = 23 };
 enum { RECENT_EVENTS = 20000 }; /* above this, all counts are halved */
 enum { NAMES_TEXT = 160 };
 
@@ -47,10 +47,11 @@ EVB_NOINLINE void evb_cycle_note(struct evbus *bus, struct evb_thread *thread,
                                  const evbus_event *event)
 {
     unsigned calls = evb_thread_published(thread);
-    thread->until_sample = calls < FIRST_EVENTS ? 1 : SAMPLE_EVERY;
-    thread->sample_at = calls + (unsigned)thread->until_sample;
     struct evb_trigger handled;
-    if (!evb_trigger_find(thread, bus, event, &handled) || event->schedule == EVB_SCHEDULE_LATER)
+    bool is_caused = evb_trigger_find(thread, bus, event, &handled);
+    thread->until_sample = calls >= FIRST_EVENTS ? SAMPLE_EVERY : is_caused ? 1 : UNCAUSED_EVERY;
+    thread->sample_at = calls + (unsigned)thread->until_sample;
+    if (!is_caused || event->schedule == EVB_SCHEDULE_LATER)
         return;
     int64_t published = count_published(bus);
     pthread_mutex_lock(&bus->queues_lock);

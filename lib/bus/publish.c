@@ -795,11 +795,10 @@ static EVB_NOINLINE int publish_waiting(struct evbus *bus, struct evb_thread *th
 }
 
 /* Requests, which have `extra`, never wait for room. */
-static EVB_HOT int publish_held(struct evbus *bus, evbus_event *event, int flags,
-                                struct evb_publish *publish, unsigned given)
+static EVB_HOT int publish_on(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
+                              int flags, struct evb_publish *publish, unsigned given)
 {
-    struct evb_thread *thread = evb_thread_self();
-    int targets = thread ? check_event(bus, thread, event, flags) : EVBUS_ENOMEM;
+    int targets = check_event(bus, thread, event, flags);
     if (targets < 0)
         return targets;
     if (__builtin_expect(--thread->until_sample <= 0, 0))
@@ -809,12 +808,19 @@ static EVB_HOT int publish_held(struct evbus *bus, evbus_event *event, int flags
     return publish_checked(bus, thread, event, targets, flags, publish, given);
 }
 
+static inline int publish_held(struct evbus *bus, evbus_event *event, int flags,
+                               struct evb_publish *publish)
+{
+    struct evb_thread *thread = evb_thread_self();
+    return thread ? publish_on(bus, thread, event, flags, publish, 0) : EVBUS_ENOMEM;
+}
+
 static int publish_traced(struct evbus *bus, evbus_event *event, int flags,
                           struct evb_publish *publish)
 {
     const struct evb_tracer tracer = bus->metrics.tracer; /* the bus may be freed meanwhile */
     tracer.fn(EVBUS_TRACE_PUBLISH, event, 0, tracer.user);
-    int rc = publish_held(bus, event, flags, publish, 0);
+    int rc = publish_held(bus, event, flags, publish);
     tracer.fn(EVBUS_TRACE_PUBLISHED, event, rc, tracer.user);
     return rc;
 }
@@ -840,7 +846,7 @@ static EVB_NOINLINE int publish_watched(struct evbus *bus, evbus_event *event, i
         return rc;
     return evb_metrics_watches(&bus->metrics) & EVB_WATCH_TRACE
                ? publish_traced(bus, event, flags, publish)
-               : publish_held(bus, event, flags, publish, 0);
+               : publish_held(bus, event, flags, publish);
 }
 
 int evb_publish(struct evbus *bus, evbus_event *event, int flags, struct evb_publish *publish)
@@ -850,7 +856,7 @@ int evb_publish(struct evbus *bus, evbus_event *event, int flags, struct evb_pub
         rc = evb_fail_null(EVB_NO_EVENT, "no event (NULL): evbus_event_new() makes one");
     else if (rc == 0)
         rc = is_watched(bus) ? publish_watched(bus, event, flags, publish)
-                             : publish_held(bus, event, flags, publish, 0);
+                             : publish_held(bus, event, flags, publish);
     return rc < 0 ? refuse(bus, event, flags, publish, NULL, rc) : rc;
 }
 
@@ -900,7 +906,7 @@ EVB_WHOLE int evbus_publish(evbus *bus, const char *type, const char *json)
     atomic_store_explicit(&event->frozen, EVB_EVENT_PRIVATE, memory_order_relaxed);
     event->type_hash = length == thread->type.length ? thread->type.hash : 0;
     struct evb_publish publish = {0};
-    rc = publish_held(bus, event, 0, &publish, EVB_GIVEN);
+    rc = publish_on(bus, thread, event, 0, &publish, EVB_GIVEN);
     if (rc < 0) {
         refuse(bus, event, 0, &publish, NULL, rc);
         evb_deliver_give_back(event, EVB_GIVEN);
