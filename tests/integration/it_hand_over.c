@@ -104,7 +104,8 @@ static void begin_closing(void)
 /* ---- own events ---- */
 
 static const char *const without_echo[] = {
-    "durable=n echo=no deliver=workers", "leader=n echo=no deliver=workers",
+    "durable=n echo=no deliver=workers",
+    "leader=n echo=no deliver=workers",
     "durable=n scope=redis deliver=workers",
 };
 

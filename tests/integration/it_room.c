@@ -473,7 +473,7 @@ START_TEST(pull_of_several_jobs_gets_smaller)
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     send_inputs(0, INPUTS);
     fan_out = 8;
-    for (struct wait wait = wait_for(SOON); evbus_queue_stat(queue, "depth") < INPUTS;)
+    for (struct wait wait = wait_for(SOON); evbus_queue_stat(queue, "queued") < INPUTS;)
         ck_assert(wait_more(&wait));
     while (done < INPUTS && evbus_stat(bus, "group_dead") == 0) {
         ck_assert_int_ge(n = evbus_queue_next_many(queue, 100, events, NULL, INPUTS), 0);

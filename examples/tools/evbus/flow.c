@@ -94,7 +94,7 @@ static json_t *index_ids(struct flow *flow)
             flow->failed |= json_object_set_new_nocheck(firsts, evbus_event_id(event),
                                                         json_integer((json_int_t)i)) != 0;
         else if (!first->namesake &&
-                 strcmp(evbus_event_type(first->event), evbus_event_type(event)))
+                 strcmp(evbus_event_type(first->event), evbus_event_type(event)) != 0)
             first->namesake = &flow->steps[i];
     }
     return firsts;
