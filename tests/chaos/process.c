@@ -6,7 +6,7 @@
  *   subscribe NAME PATTERN DELAY_MS ACTION QUEUE OPTIONS...
  *                 ACTION: none, relay (publish RELAY_TYPE), reply, flaky (fail some events),
  *                 job (fail some with reasons), hang (exceed timeout=), count (only log the id),
- *                 share (obey "slow"),
+ *                 share (obey "slow"), recover (fail the first attempts at some events),
  *                 forwardN (publish N follow-ups, whose type ends in the next digit),
  *                 letter (log the event that a dead letter stands for), or
  *                 STEP,TYPE,FAN,BYTES,DEPTH (a step of tests/matrix; see struct step)
@@ -29,6 +29,7 @@
  *   figures       logs the metrics of groups
  *   groups        logs the figures of all groups in Redis
  *   slow MS       handlers with the action share take this long, including those that run
+ *   unreliable    steps fail for the first events as the action recover does
  *   hurry         handlers no longer sleep, jobs succeed, and operators resume for good
  *   close         also at the end of the input
  */
@@ -49,7 +50,7 @@
 #define QUERY_TYPE "query.price"
 
 enum { MAX_SUBS = 40, MAX_FLOWS = 16, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
-enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4 };
+enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4, MOST_FAILURES = 4 };
 enum { MAX_THREADS = 10, MAX_BATCH = 16, RETURN_EVERY = 23, BURST_EVENTS = 20 };
 enum { FOLLOW_UP_BYTES = 1000, ITEM_BYTES = 16, SOON_MS = 300, NEVER_MS = 3600000 };
 
@@ -92,7 +93,7 @@ static struct flow flows[MAX_FLOWS];
 static int sub_count, flow_count;
 static bool flowing;
 static atomic_int last_number, slow_ms;
-static atomic_bool hurried, closing, finished;
+static atomic_bool hurried, unreliable, closing, finished;
 
 static long long now_us(void)
 {
@@ -519,6 +520,16 @@ static void work_slowly(void)
         poll(NULL, 0, 20);
 }
 
+/* Logs the attempt. Every event succeeds in the end, unless retries= is below MOST_FAILURES. */
+static bool fails_for_now(const struct subscription *s, const evbus_event *event)
+{
+    int number = number_of(event), attempt = evbus_event_attempt(event);
+    bool fails = attempt <= (number % POISON_EVERY ? number % FLAKY_EVERY == 0 : MOST_FAILURES);
+    record("job %s %s %d %s 0", s->name, evbus_event_id(event), attempt,
+           fails ? "fail" : "succeed");
+    return fails;
+}
+
 static int on_event(evbus_sub *sub, evbus_event *event, void *user)
 {
     const struct subscription *s = user;
@@ -543,7 +554,10 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
         return run_job(s, event);
     if (!strcmp(s->step.kind, "defer"))
         return defer(s, event);
-    if (s->step.fan)
+    if (!strcmp(s->action, "recover") ||
+        (unreliable && s->step.fan && !strchr(evbus_event_attr(event, "item"), '.')))
+        result = -fails_for_now(s, event);
+    if (s->step.fan && result == 0)
         result = !strcmp(s->step.kind, "ask") ? ask(s, event) : emit(s, event);
     else if (!strcmp(s->action, "relay") && number % 3 == 0)
         publish("event", RELAY_TYPE, 16);
@@ -829,6 +843,8 @@ static bool run_command(void)
         slow_ms = atoi(line + used);
     else if (!strcmp(verb, "hurry"))
         hurried = true;
+    else if (!strcmp(verb, "unreliable"))
+        unreliable = true;
     else
         require(!strcmp(verb, "close"), line);
     record("done %s", verb);

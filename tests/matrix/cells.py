@@ -22,6 +22,8 @@ CHECKLIST = {
 }
 SETTINGS: dict[str, dict[str, str]] = {
     "defaults": {},
+    "retries": {},  # This and the next are options of the subscriptions; see OPTIONS in programs.py.
+    "from-all": {},
     **CHECKLIST,
     "file-reject": CHECKLIST["outbox-file"] | CHECKLIST["reject"],  # evbus_outbox(7)
     # What only log messages recommend.
@@ -44,6 +46,8 @@ INVALID = {
         "a handler on the loop cannot wait for a reply, and only a group can settle an event later",
     "circumstance=redis-fills kind=plain,durable,leader,claim": "only a group frees memory by handling events",
     "circumstance=redis-fills program=one-shot,schedule,request": "these programs build up no backlog",
+    "settings=retries kind=plain,group,ordered,claim": "only durable subscriptions and leaders retry in place",
+    "settings=from-all kind=plain,durable,leader,claim": "the value is about groups that start late",
 }
 # Faults of earlier releases that need more than two values to show.
 FIXED = (

@@ -65,6 +65,10 @@ def swapped(kind: str) -> Story:
     return Story(kind).publish().publish("99").handle("99").handle().forward().finish()
 
 
+def failed_once() -> Story:
+    return Story("durable", "retries").publish().publish("99").handle(result=-1)
+
+
 def overlapping(kind: str) -> Story:
     story = Story(kind).publish().publish("99").log("a.1", f"begin first s:59 {FIRST} - - 1").handle("99")
     return story.log("a.1", "end first s:59 0").forward().finish()
@@ -95,6 +99,8 @@ def check_verdicts() -> Iterator[Check]:
         ("lost", Story("leader").publish().handle().forward().log("a.1", dropped)),
         ("reordered", swapped("durable")),
         ("", swapped("group")),
+        ("", failed_once().handle().handle("99").forward().finish()),
+        ("reordered", failed_once().handle("99").handle().forward().finish()),
         ("reordered", overlapping("ordered")),
         ("repeated", Story("group").complete().handle()),
         ("repeated", Story("durable", circumstance="restart").complete().handle()),

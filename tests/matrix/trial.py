@@ -119,9 +119,12 @@ class Trial:
             self.fleet.launch(role)
             self.fleet.send(role, *self.roles[role].commands)
 
+    def subscriptions(self, role: str) -> set[str]:
+        return {command.split()[1] for command in self.roles[role].commands if command.startswith("subscribe ")}
+
     def await_subscriptions(self, *roles: str) -> None:
         for role in roles:
-            names = {command.split()[1] for command in self.roles[role].commands}
+            names = self.subscriptions(role)
             self.require(f"the subscriptions of {role}", lambda: names <= self.process(role).confirmed.keys())
 
     def close(self, *roles: str) -> None:
@@ -144,7 +147,7 @@ class Trial:
     def start_redis_last(self) -> None:
         """The least favourable order: the publisher connects before the workers."""
         self.require("the subscribe calls", lambda: all(
-            self.fleet.log(role).count(b" done subscribe\n") == len(self.roles[role].commands)
+            self.fleet.log(role).count(b" done subscribe\n") == len(self.subscriptions(role))
             for role in (SINK, *self.workers)))
         self.send_wave(0)
         self.suspended = self.workers
@@ -158,6 +161,15 @@ class Trial:
         self.suspended = []
         self.await_subscriptions(SINK, *self.workers)
         self.send_wave(1)
+
+    def start_workers_last(self) -> None:
+        """Redis stores the first wave before any group exists."""
+        source = self.process(SOURCE)
+        ticks = source.ticks + 1  # The next tick may have counted the outbox before the wave.
+        self.require("the first wave to be stored",
+                     lambda: source.status or (source.ticks > ticks and source.connections and not source.outbox))
+        self.start(*self.workers)
+        self.await_subscriptions(*self.workers)
 
     def interrupt(self) -> None:
         """Strikes while the first wave is being handled, and sends the second one meanwhile."""
@@ -197,14 +209,17 @@ class Trial:
         circumstance = self.cell.circumstance
         if circumstance == "redis-last":
             self.redis.end()
-        self.start(SINK, *self.workers, *[SOURCE] * (self.cell.program != "one-shot"))
+        late = self.cell.settings == "from-all" and circumstance != "redis-last"
+        self.start(SINK, *self.workers * (not late), *[SOURCE] * (self.cell.program != "one-shot"))
         if circumstance == "redis-last":
             self.start_redis_last()
         else:
-            self.await_subscriptions(SINK, *self.workers)
+            self.await_subscriptions(SINK, *self.workers * (not late))
             if circumstance == "redis-fills":
                 self.redis.configure("maxmemory", int(self.redis.info("memory")["used_memory"]) + REDIS_ROOM)
             self.send_wave(0)
+            if late:
+                self.start_workers_last()
             if circumstance in ("restart", "redis-full", "deploy", "kill"):
                 self.interrupt()
             else:

@@ -91,6 +91,8 @@ class Judge:
         running: dict[tuple[Process, str], Call] = {}
         seen: set[str] = set()
         for call in self.calls(stage):
+            if call.result != 0 and self.cell.settings == "retries":  # Later events must wait for the retry.
+                continue
             event = self.ledger.events[call.event]
             other, running[call.process, event.key] = running.get((call.process, event.key)), call
             if kind == "ordered" and other and other.ended > call.began and not self.may_repeat(stage):
