@@ -49,6 +49,8 @@ class Injector:
             self.fleet.clocks[fault.target].step(fault.step)
         elif fault.kind == "slowdown":
             self.slow_down(fault)
+        elif fault.kind == "join":
+            self.join(fault)
         elif fault.kind == "downtime":
             self.downtime(fault)
         elif fault.kind == "redeploy":
@@ -138,6 +140,16 @@ class Injector:
             self.fleet.start(victim)
         for role in SHARERS:
             self.fleet.send(role, "slow 0")
+
+    def join(self, fault: Fault) -> None:
+        """Running processes add a subscription, which their successors have too."""
+        roles = fault.target.split(",")
+        for role in roles:
+            self.fleet.plan.roles[role].commands.append(fault.how)
+            self.fleet.send(role, fault.how)
+        self.sleep(fault.seconds)
+        for extra in fault.extras:
+            self.inject(extra)
 
     def downtime(self, fault: Fault) -> None:
         """The consumers stop first and start last, so jobs wait, and publishers find the groups without members."""

@@ -137,6 +137,10 @@ class Subscription:
     def kind(self) -> str:
         return next((kind for kind in (*SHARED_KINDS, "from") if kind in self.options), "plain")
 
+    @property
+    def retries_in_place(self) -> float:
+        return float(self.options.get("retries", "0").replace("forever", "inf")) if self.kind != "group" else 0
+
     def matches(self, event: Event) -> bool:
         return fnmatchcase(event.type, self.pattern)
 
@@ -155,7 +159,7 @@ class Call:
     fence: int
     end: float = inf
     succeeded: bool = False
-    attempt: int = 0  # only of jobs, like the next two
+    attempt: int = 0  # only of jobs and with retries in place, like the next two
     fate: str = ""  # succeed, fail, reject, hang or abandon
     delay: float = 0  # until the retry
     follow_ups: list[Event] = field(default_factory=list)
@@ -163,6 +167,16 @@ class Call:
     @property
     def process(self) -> Process:
         return self.sub.process
+
+    @property
+    def exhausted(self) -> bool:
+        """Whether it was the last retry in place, after which the event is skipped."""
+        return 0 < self.sub.retries_in_place < self.attempt
+
+    @property
+    def holds(self) -> bool:
+        """Whether the event must be delivered again before later events of its key."""
+        return self.sub.retries_in_place > 0 and not self.succeeded and not self.exhausted
 
 
 @dataclass

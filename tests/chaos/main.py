@@ -41,7 +41,7 @@ def report(folder: Path) -> bool:
 
 
 def run_seed(seed: int, library: str, folder: Path) -> bool:
-    plan = make_plan(seed, jobs=library != "ca1d585")
+    plan = make_plan(seed, jobs=library != "ca1d585", options=library not in RELEASES)
     if library == "ca1d585":  # Every process runs it as the library under test, so nothing is excused.
         for role in plan.roles.values():
             role.released_starts = 0

@@ -126,7 +126,7 @@ class Planner:
     def seconds(self, least: float, most: float) -> float:
         return round(self.random.uniform(least, most), 1)
 
-    def plan(self, jobs: bool) -> Plan:
+    def plan(self, jobs: bool, options: bool) -> Plan:
         self.add_roles()
         for name in PUBLISHERS:
             self.add_publisher(name)
@@ -143,6 +143,8 @@ class Planner:
             self.use_explicit_completion()
         if jobs and "no-history" not in self.features:
             self.extend(faults)
+            if options and self.seed >= FIRST_OPERATIONS_SEED:
+                self.add_unreleased_options(faults)
         return Plan(self.seed, self.topology, self.features, self.roles, faults)
 
     def draws(self, feature: str, probability: float) -> bool:
@@ -174,6 +176,33 @@ class Planner:
             self.add_chains(faults)
         if self.seed >= FIRST_OPERATIONS_SEED and "small-history" not in self.features and self.draws("slowdown", 0.4):
             self.add_slowdown(faults)
+
+    def add_unreleased_options(self, faults: list[Fault]) -> None:
+        for kind in "durable", "leader":
+            if self.draws(f"{kind}-retries", 0.5):
+                self.add_retries_in_place(kind)
+        # A small history would lose most events before the group starts.
+        if "small-history" not in self.features and self.draws("late-group", 0.6):
+            self.add_late_group(faults)
+
+    def sometimes_explicit(self, command: str) -> str:
+        return self.explicit_form(command) if "explicit" in self.features and self.chance(0.5) else command
+
+    def add_retries_in_place(self, kind: str) -> None:
+        sub, delivery = f"{kind}-retrying", self.pick("loop", "workers key=all", "workers key=attr:k")
+        command = (f"subscribe {sub} {self.shared_pattern()} 0 recover - {kind}={sub} "
+                   f"retries={self.pick('2', 'forever', 'forever')} deliver={delivery}")
+        for name in self.upgraded(CONSUMERS, 2):
+            self.roles[name].commands.append(self.sometimes_explicit(command))
+
+    def add_late_group(self, faults: list[Fault]) -> None:
+        """Its members start together, and one may fail while they copy the history."""
+        pattern, names = self.shared_pattern(), self.upgraded(CONSUMERS, 3)
+        key = "attr:k" if pattern == PATTERN else "none"
+        command = f"subscribe late {pattern} 2 none - group=late from=all deliver=workers key={key}"
+        extras = [self.process_fault(*names)] if self.chance(0.5) else []
+        fault = Fault("join", ",".join(names), self.seconds(0, 0.2), self.sometimes_explicit(command), extras=extras)
+        faults.insert(self.random.randint(1, len(faults)), fault)
 
     def add_operations(self, faults: list[Fault]) -> None:
         def add(fault: Fault) -> None:
@@ -533,5 +562,6 @@ class Planner:
         return [Fault("calm", seconds=self.seconds(0.5, 1.5))] + faults
 
 
-def make_plan(seed: int, jobs: bool = True) -> Plan:
-    return Planner(seed).plan(jobs)
+def make_plan(seed: int, jobs: bool = True, options: bool = True) -> Plan:
+    """`jobs` allows the features that ca1d585 lacks, and `options` those that every release lacks."""
+    return Planner(seed).plan(jobs, options)

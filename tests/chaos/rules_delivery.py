@@ -123,7 +123,7 @@ def order(run: Run) -> Iterator[Finding]:
         seen: set[Event] = set()
         newest: dict[tuple[str, ...], Call] = {}
         for call in calls_of(team):
-            if call.event in seen or call.event.kind != "event":
+            if call.event in seen or call.event.kind != "event" or call.holds:  # Only the last retry in place counts.
                 continue
             if call.event.outcome == EVICTED and call.sub.kind != "plain":
                 continue  # It is not in the history, so it does not wait for those that are.

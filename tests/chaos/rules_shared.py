@@ -5,12 +5,13 @@ from collections import defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from facts import (Finding, calls_of, is_loss_excused, is_owed, jumps, may_be_lost, members, ordered_groups, overlaps,
-                   rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of)
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, is_loss_excused, is_owed, jumps, may_be_lost, members,
+                   ordered_groups, overlaps, rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of)
 from logs import Call, Event, Run, Span, Subscription
 
 CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
 PREFETCH_SECONDS = 3  # how long a process may work on what it had fetched before a fault
+RETRY_SECONDS = 0.04  # group.retry.delay
 REREAD_SECONDS = 60  # before a checkpoint whose position is gone
 
 
@@ -19,9 +20,12 @@ def dead_letters(run: Run, team: list[Subscription], event: Event) -> int:
 
 
 def unhandled_events(run: Run, team: list[Subscription], since: float) -> Iterator[Event]:
-    handled = {call.event for call in calls_of(team) if call.succeeded and call.begin < run.settled}
+    handled = {call.event for call in calls_of(team)
+               if (call.succeeded or call.exhausted) and call.begin < run.settled}
+    replays = team[0].options.get("from") == "all"
     for event in run.events.values():
-        if event not in handled and event.at > since and team[0].matches(event) and is_owed(run, event):
+        expected = event.at > since or replays and event.id in run.stored
+        if expected and event not in handled and team[0].matches(event) and is_owed(run, event):
             yield event
 
 
@@ -64,6 +68,21 @@ def group_delivery(run: Run) -> Iterator[Finding]:
                           members(team) + [event.publisher], event)
 
 
+def retries_in_place(run: Run) -> Iterator[Finding]:
+    """With retries=, a durable subscription or leader repeats a failed event after its backoff, and not too often."""
+    for sub in (sub for sub in run.subs if sub.retries_in_place):
+        latest: dict[Event, Call] = {}
+        for call in sub.calls:
+            previous, latest[call.event] = latest.get(call.event), call
+            if call.attempt <= 1:  # Each term of the lease counts from the start.
+                continue
+            if not previous or not previous.holds or previous.attempt != call.attempt - 1:
+                yield Finding(f"{sub} began attempt {call.attempt} at {call.event.id} out of turn", [sub.process],
+                              call.event)
+            elif call.begin < previous.end + RETRY_SECONDS * 2 ** (previous.attempt - 1) - CLOCK_TOLERANCE:
+                yield Finding(f"{sub} retried {call.event.id} early", [sub.process], call.event)
+
+
 def has_overflowed(run: Run, call: Call) -> bool:
     """Whether the outbox dropped one of its follow-ups, and its process announced a redelivery."""
     return call.sub.pattern in call.process.overflows and any(each.id not in run.stored for each in call.follow_ups)
@@ -100,6 +119,19 @@ def saveable_from(run: Run, call: Call) -> float:
                 and run.time_of(later.position) > rolled_back), default=inf)
 
 
+def held_until(team: list[Subscription], call: Call) -> float:
+    """With retries in place, when the holder had finished all events up to this one."""
+    if not call.sub.retries_in_place or not call.position:
+        return 0
+    finished: dict[Event, float] = {}
+    for other in calls_of(team):
+        if other.position and other.position <= call.position and (
+                other.sub is call.sub or other.event not in finished
+                or finished[other.event] == inf and other.begin < call.begin):
+            finished[other.event] = inf if other.holds else other.end
+    return max(finished.values())
+
+
 def without_lease(sub: Subscription) -> list[Span]:
     """When a leader had lost its lease, other than by closing."""
     changes = [(at, change["change"]) for at, change in sub.process.leader_changes
@@ -121,7 +153,7 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
             gap.cause == "rolled-back" and gap.pattern == call.sub.pattern and gap.last - gap.first >= REREAD_SECONDS
             and previous.end < gap.at < call.begin for gap in call.process.gaps):
         return ""  # evbus_groups(7): the checkpoint was on another master, and a rollback removed its position.
-    saveable, troubles = saveable_from(run, previous), troubles_of(run, holder)
+    saveable, troubles = max(saveable_from(run, previous), held_until(team, previous)), troubles_of(run, holder)
     if overlaps(rollback_spans(run), previous.begin, call.begin):  # Saving the checkpoint again needs the lease.
         troubles += without_lease(previous.sub)
     if saveable < holder.closed < inf and holder.closing < replaced and \
@@ -145,7 +177,8 @@ def work_duplicates(run: Run) -> Iterator[Finding]:
     """A group or claim repeats an event only after a rollback, or if its process died, stalled or lost Redis."""
     for team in teams(run, "group", "claim"):
         for previous, call in repeated_calls(run, team):
-            first, last = previous.begin - PREFETCH_SECONDS, min(call.begin, previous.end + PREFETCH_SECONDS)
+            first = max(previous.begin - PREFETCH_SECONDS, min(sub.created for sub in team))
+            last = min(call.begin, previous.end + PREFETCH_SECONDS)
             troubles = troubles_of(run, previous.process) + call.process.stalls
             if not rollbacks(run, call.event) and not overlaps(troubles, first, last):
                 yield Finding(f"{call.sub} received {call.event.id} after {previous.sub}", members(team), call.event)
@@ -183,6 +216,8 @@ def one_holder(run: Run) -> Iterator[Finding]:
     exclusive += [list(pair) for team in teams(run, "claim") for pair in repeated_calls(run, team)]
     for calls in exclusive:
         for other, call in concurrent_calls(run, calls):
+            if other.sub is call.sub and call.sub.options.get("key") == "attr:k" and other.event.key != call.event.key:
+                continue
             yield Finding(f"{call.sub} began {call.event.id} while {other.sub} handled {other.event.id}",
                           [call.process, other.process], call.event)
 

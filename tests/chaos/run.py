@@ -66,8 +66,8 @@ def hand_over(fleet: Fleet) -> None:
                        if " durable=" in command or " leader=" in command}.values())
     if not commands:
         return
-    explicit = any(" ack=explicit" in command for command in commands)  # which the release lacks
-    heir = next(name for name in CONSUMERS if not (explicit and fleet.plan.roles[name].released_starts))
+    newer = any(" ack=explicit" in command or " retries=" in command for command in commands)  # than the release
+    heir = next(name for name in CONSUMERS if not (newer and fleet.plan.roles[name].released_starts))
     fleet.start(heir, ["hurry"] + commands)
     fleet.send("p1", "probe")
     fleet.await_line("p1", b" done probe\n", count=2)

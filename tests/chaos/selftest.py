@@ -358,7 +358,42 @@ SHARING_CASES: list[tuple[str, list[str], str]] = [
     ("a slow takeover", SHARING + killed("w.1", 4.2) + attempt("w.2", 14.5, 2, "succeed"), "no-idling-beside-work"),
 ]
 
+
+def in_place(at: float, number: int, count: int, fate: str, process: str = "c.1") -> list[str]:
+    begin, end = call(process, at, "held", number, result=-(fate == "fail"))
+    return [begin, f"{process} {at} job held p.1:{number} {count} {fate} 0", end]
+
+
+def late(*numbers: int) -> list[str]:
+    """A group that starts after both events."""
+    return ["c.1 5 subscribe late t.* 0 none - group=late from=all key=attr:k", "c.1 5.1 confirmed late",
+            *(line for at, number in enumerate(numbers, 6) for line in call("c.1", at, "late", number))]
+
+
+HELD = subscribe("c.1", "held", "durable=h retries=1") + in_place(4, 1, 1, "fail")
+SECOND = in_place(6, 2, 1, "succeed")
+KEYED_LEADER = subscribe("c.1", "keyed", "leader=k key=attr:k") + call("c.1", 4, "keyed", 1, 7) + \
+    call("c.1", 4.05, "keyed", 2, 7)
+OPTION_CASES: list[tuple[str, list[str], str]] = [
+    ("a retry in place succeeds", HELD + in_place(5, 1, 2, "succeed") + SECOND, ""),
+    ("the last retry in place fails", HELD + in_place(5, 1, 2, "fail") + SECOND, ""),
+    ("an event is skipped before its last retry", HELD + SECOND, "durable-delivery"),
+    ("an event overtakes a retry in place", HELD + SECOND + in_place(7, 1, 2, "succeed"), "order"),
+    ("a retry in place is early", HELD + in_place(4.11, 1, 2, "succeed") + SECOND, "retries-in-place"),
+    ("a retry in place follows the last",
+     HELD + in_place(5, 1, 2, "fail") + in_place(5.5, 1, 3, "succeed") + SECOND, "retries-in-place"),
+    ("a late group gets the history", late(1, 2), ""),
+    ("a late group misses a stored event", late(2), "group-delivery"),
+    ("a late group gets a stored event twice", late(1, 2, 2), "work-duplicates"),
+    ("a fault before a late group excuses nothing", ["journal 4.5 outage", "journal 4.9 repaired", *late(1, 1, 2)],
+     "work-duplicates"),
+    ("a leader runs two keys at once", KEYED_LEADER + ["-publish p.1:2", "p.1 3 publish p.1:2 event t.a 1 0 0"], ""),
+    ("a leader runs one key twice at once", KEYED_LEADER, "one-holder"),
+    ("a late group reorders stored events", late(2, 1), "order"),
+]
+
 CASES: list[tuple[str, list[str], str]] = [
+    *OPTION_CASES,
     *JOB_CASES,
     *HONESTY_CASES,
     *CHAIN_CASES,
