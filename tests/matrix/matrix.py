@@ -25,7 +25,7 @@ RELEASES = ("b9fba915", "91d55a77", "41ab2322")
 PROGRAMS = {"current": BUILD / "chaos-process",
             **{release: BUILD / "released" / release / "chaos-process" for release in RELEASES}}
 CELL_SECONDS = 600  # Only for a cell in which no process ticks any more.
-UNSUPPORTED = re.compile(r"status 2: .*(setting|option) (.*is unknown|retries: needs group|from with group)")
+UNSUPPORTED = re.compile(r"status 2: .*(setting|option) (.*is unknown|retries: .forever. is not|from with group)")
 
 
 def run_cell(cell: Cell, library: str, folder: Path) -> None:
