@@ -42,6 +42,7 @@ struct evb_first_send {
 struct evb_cycle_edge { /* handlers of one type publish another */
     uint32_t from, to;  /* hashes of the handled and the published type */
     int64_t events;     /* an estimate of the recent ones; 0: the row is unused */
+    int samples;        /* saturates */
     bool is_own;        /* this bus had published a handled event */
     char name[64];      /* the beginning of the published type */
 };
