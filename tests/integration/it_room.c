@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 enum { SOON = 20000, INPUTS = 4, ROOM = 10, OTHER = INPUTS };
 
@@ -540,6 +541,79 @@ START_TEST(subscription_does_not_wait_for_its_own_backlog)
 }
 END_TEST
 
+/* ---- handing over ---- */
+
+enum { PREFETCHED = 60 };
+
+static const char *const holders[] = {
+    "durable=d from=all",
+    "leader=l from=all",
+    "durable=d from=all deliver=workers key=none",
+};
+enum { HOLDERS = sizeof holders / sizeof *holders };
+
+static atomic_int runs_of[PREFETCHED], successes, refusals, refused;
+static atomic_bool may_refuse;
+
+/* One input is refused. The handler makes room again, so the pause ends at once. */
+static int refuse_one(evbus_sub *of, evbus_event *input, void *user)
+{
+    (void)of, (void)user;
+    int number = number_of(input);
+    if (atomic_exchange(&may_refuse, false)) {
+        ck_assert_int_eq(publish_some(input, ROOM + 1), EVBUS_EFULL);
+        for (evbus_event *event; evbus_queue_next(backlog, 0, &event, NULL) > 0;)
+            evbus_event_unref(event);
+        refused = number;
+        refusals++;
+        return -1;
+    }
+    if (refusals == 0 || runs_of[refused] == 0) /* slower than the loop */
+        nanosleep(&(struct timespec){0, 30 * 1000 * 1000}, NULL);
+    runs_of[number]++;
+    successes++;
+    return 0;
+}
+
+static void start_holder(const char *options)
+{
+    bus = open_with_backlog();
+    sub = evbus_subscribe(bus, "job.run", options, refuse_one, NULL);
+    ck_assert_msg(sub, "%s", evbus_last_error());
+}
+
+static bool has_run_all(void *unused)
+{
+    (void)unused;
+    for (int i = 0; i < PREFETCHED; i++)
+        if (runs_of[i] == 0)
+            return false;
+    return true;
+}
+
+/* The input is refused before closing (even _i) or as it begins. The lease lasts for a minute. */
+START_TEST(successor_repeats_little_after_a_refusal)
+{
+    for (int i = 0; i < PREFETCHED; i++)
+        runs_of[i] = 0;
+    successes = refusals = 0;
+    queue = NULL;
+    send_inputs(0, PREFETCHED);
+    start_holder(holders[_i / 2]);
+    expect_count(&successes, 1, SOON);
+    may_refuse = true;
+    if (_i % 2 == 0) {
+        expect_count(&successes, PREFETCHED * 2 / 3, SOON);
+        ck_assert_msg(refusals == 0 || runs_of[refused] > 0, "it waits behind the prefetch");
+    }
+    stop();
+    start_holder(holders[_i / 2]);
+    ck_assert(until(has_run_all, NULL, SOON));
+    stop();
+    ck_assert_int_le(successes, PREFETCHED + PREFETCHED / 2);
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *one = tcase_create(name);
@@ -567,5 +641,6 @@ int main(int argc, char **argv)
     add(suite, "alone", call_that_alone_overflows_the_outbox_is_not_repeated, 2);
     add(suite, "busy", call_that_alone_overflows_a_backlog_ends_in_busy_traffic, KINDS);
     add(suite, "own", subscription_does_not_wait_for_its_own_backlog, 1);
+    add(suite, "successor", successor_repeats_little_after_a_refusal, 2 * HOLDERS);
     return suite_run(suite, argc, argv);
 }

@@ -40,8 +40,11 @@ static bool must_stop(struct evb_replay *replay)
 bool evb_hand_over_admits(evbus_sub *sub, const evbus_event *event)
 {
     struct evb_replay *replay = evb_replay_of(sub);
+    uint64_t key = evb_seen_key(event);
+    if (evb_bus_is_draining(sub->keeper) && evb_progress_will_reread(&replay->progress, key))
+        return false; /* the next process would repeat it */
     bool stops = !evb_bus_is_open(sub->keeper) && (sub->extra->explicit || must_stop(replay));
-    return evb_progress_admit(&replay->progress, evb_seen_key(event), stops);
+    return evb_progress_admit(&replay->progress, key, stops);
 }
 
 static bool leaves_unclaimed(evbus_sub *sub, uint64_t key)

@@ -26,6 +26,7 @@ struct pending {
     struct evb_position stated;     /* as in the message; `at` differs if this is implausible */
     enum stage stage;
     bool placed;
+    bool is_ahead; /* unplaced only because the cursor was moved back, so `at` is still valid */
 };
 
 void evb_progress_init(struct evb_progress *progress, enum evb_progress_state state,
@@ -163,6 +164,7 @@ static void set_placed(struct evb_progress *progress, struct pending *event, boo
 {
     progress->placed_count = progress->placed_count - event->placed + placed;
     event->placed = placed;
+    event->is_ahead = false;
     evb_list_remove(&event->node);
     evb_list_push(placed ? &progress->placed : &progress->unplaced, &event->node);
 }
@@ -179,12 +181,22 @@ static bool recall(struct evb_progress *progress, struct pending *event)
     return true;
 }
 
+/* Whether whoever reads on from the checkpoint gets the event again, even if it is handled now. */
+static bool will_be_reread(const struct evb_progress *progress, const struct pending *event)
+{
+    return event && event->is_ahead && evb_position_compare(event->at, event->stated) == 0 &&
+           evb_position_compare(event->at, progress->oldest) >= 0;
+}
+
 /* Pending events after `at` lose their position. */
 static void rewind_to(struct evb_progress *progress, struct evb_position at)
 {
     EVB_LIST_EACH(&progress->placed, node)
         if (evb_position_compare(pending_of(node)->at, at) > 0)
             set_placed(progress, pending_of(node), false);
+    EVB_LIST_EACH(&progress->unplaced, node)
+        if (evb_position_compare(pending_of(node)->at, at) > 0)
+            pending_of(node)->is_ahead = false;
     progress->frontier = at;
     if (evb_position_compare(progress->admitted, at) > 0)
         progress->admitted = at;
@@ -259,6 +271,7 @@ static void reread_from(struct evb_progress *progress, struct pending *first)
     for (struct evb_node *node = &first->node, *next; node != &progress->placed; node = next) {
         next = node->next;
         set_placed(progress, pending_of(node), false);
+        pending_of(node)->is_ahead = true;
     }
     evb_progress_expect_duplicates(progress); /* delivered events will be reread */
     progress->frontier = first->before;
@@ -295,6 +308,23 @@ void evb_progress_redeliver(struct evb_progress *progress, uint64_t key)
     if (event && event->placed)
         reread_from(progress, event);
     pthread_mutex_unlock(&progress->lock);
+}
+
+bool evb_progress_recall_ahead(struct evb_progress *progress, uint64_t key)
+{
+    pthread_mutex_lock(&progress->lock);
+    struct pending *event = find_pending(progress, key);
+    bool recalled = will_be_reread(progress, event) && recall(progress, event);
+    pthread_mutex_unlock(&progress->lock);
+    return recalled;
+}
+
+bool evb_progress_will_reread(struct evb_progress *progress, uint64_t key)
+{
+    pthread_mutex_lock(&progress->lock);
+    bool will = will_be_reread(progress, find_pending(progress, key));
+    pthread_mutex_unlock(&progress->lock);
+    return will;
 }
 
 void evb_progress_disconnect(struct evb_progress *progress)
@@ -555,6 +585,8 @@ bool evb_progress_admit(struct evb_progress *progress, uint64_t key, bool closin
     progress->closing = progress->closing || closing;
     bool may =
         !is_newest || !progress->closing || evb_position_compare(event->at, progress->oldest) < 0;
+    if (progress->closing && will_be_reread(progress, event))
+        may = false;
     if (event && !evb_position_is_none(progress->left))
         may = may && event->placed && evb_position_compare(event->at, progress->left) < 0;
     if (is_newest && may)

@@ -124,6 +124,11 @@ void evb_progress_pause(struct evb_progress *progress);
 void evb_progress_recall(struct evb_progress *progress);
 /* The handled event with this evb_seen_key() is read and delivered again. */
 void evb_progress_redeliver(struct evb_progress *progress, uint64_t key);
+/* Whether the history has this pending event after the cursor, because an earlier event is to be
+ * redelivered. The checkpoint cannot pass it before it is read again. Any thread. */
+bool evb_progress_will_reread(struct evb_progress *progress, uint64_t key);
+/* Recalls such an event, which must not have started. True: the caller must discard its copy. */
+bool evb_progress_recall_ahead(struct evb_progress *progress, uint64_t key);
 /* The connection is lost, and the next server may have another history. */
 void evb_progress_disconnect(struct evb_progress *progress);
 /* The subscription must read the history, from this event on; NULL: after the last event. */

@@ -18,6 +18,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { SHORTAGES_IN_FRONT = 3 };
+
 static struct evbus *bus_of(const struct evb_replay *replay)
 {
     return replay->sub->keeper;
@@ -122,14 +124,35 @@ static void complete(evbus_sub *sub, uint64_t key)
         evb_bus_progress(sub->keeper);
 }
 
-/* If a follow-up is lost, the event stays pending, and the checkpoint stays before it. */
+static bool is_recalled(evbus_event *event, void *progress)
+{
+    return !evb_position_is_none(event->position) &&
+           evb_progress_recall_ahead(progress, evb_seen_key(event));
+}
+
+/* A redelivered input goes before the prefetch, because a successor would repeat every event that
+ * overtakes it. One that may never find room goes last, so that it does not block the others. With
+ * retries=, the backlog also has events whose attempts must not be forgotten. */
+static bool goes_first(const struct evb_replay *replay, const struct evb_input *input)
+{
+    const evbus_sub *sub = replay->sub;
+    bool may_block =
+        atomic_load(&sub->extra->flow->is_stuck) || input->run.shortages >= SHORTAGES_IN_FRONT;
+    return evb_progress_has_checkpoint(&replay->progress) && !sub->extra->retrier &&
+           (!may_block || evb_bus_is_draining(bus_of(replay)));
+}
+
+/* If a follow-up is lost, the event stays pending, and the checkpoint stays before it. A closing
+ * bus reads no more, so it leaves the event and the later ones to the next process. */
 static void on_follow_ups(struct evb_input *input, bool safe)
 {
     struct evb_replay *replay = evb_replay_of(input->sub);
     if (safe) {
         complete(input->sub, input->key);
-    } else if (!evb_replay_is_over(replay)) {
+    } else if (atomic_load(&input->sub->state) == EVB_SUB_LIVE) {
         evb_progress_redeliver(&replay->progress, input->key);
+        if (goes_first(replay, input)) /* withdrawn events are not finished: see page_size() */
+            replay->unstarted -= evb_sub_withdraw(input->sub, is_recalled, &replay->progress);
         evb_replay_set_replaying(replay, true);
         evb_bus_progress(bus_of(replay));
     }
