@@ -135,12 +135,36 @@ START_TEST(observer_is_not_blamed_for_a_silent_responder)
     atomic_int calls = 0;
     start_asking("1", 1, 50);
     bus_subscribe(bus, "price.get", NULL, handle_count, &calls);
+    bus_subscribe(bus, "price.*", "deliver=workers", handle_count, &calls);
     bus_subscribe(bus, ">", "deliver=workers", handle_count, &calls);
     bus_publish(bus, "order", NULL);
     expect_count(&finished, 1, SOON);
     ck_assert_int_eq(blamed, 0);
     LOGGED(0, "workers");
     bus_end(bus);
+}
+END_TEST
+
+START_TEST(observer_is_not_blamed_for_a_remote_responder)
+{
+    atomic_int calls = 0;
+    int together = 1;
+    request_ms = 200;
+    arrived = finished = blamed = 0;
+    struct server *server = server_start(NULL);
+    evbus *remote = server_bus(server, NULL);
+    evbus_sub *silent = bus_subscribe(remote, "price.get", NULL, handle_count, &calls);
+    ck_assert_int_eq(evbus_sub_wait(silent, suite_patience(SOON)), 0);
+    watch(server_bus(server, "bus.mode", "hybrid", "workers", "1", NULL));
+    bus_subscribe(bus, "order", "deliver=workers", ask_price, &together);
+    bus_subscribe(bus, "price.*", "deliver=workers", handle_count, &calls);
+    bus_publish(bus, "order", NULL);
+    expect_count(&finished, 1, SOON);
+    ck_assert_int_eq(blamed, 0);
+    LOGGED(0, "workers");
+    bus_end(bus);
+    bus_end(remote);
+    server_free(server);
 }
 END_TEST
 
@@ -500,6 +524,7 @@ int main(int argc, char **argv)
     ADD(requests_without_a_timeout_are_diagnosed);
     ADD(requests_with_a_free_thread_are_not_blamed);
     ADD(observer_is_not_blamed_for_a_silent_responder);
+    ADD(observer_is_not_blamed_for_a_remote_responder);
     ADD(durable_name_twice);
     ADD(durable_standby_and_successor_are_healthy);
     ADD(cycle_that_fills_the_outbox_is_named);

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from concurrent.futures import wait
-from typing import Any, Mapping, Optional, TypeVar
+from typing import Any, Iterable, Mapping, Optional, TypeVar
 
 from ._answer import Answer
 from ._lib import Timeout, lib
@@ -17,9 +17,11 @@ BRIEF = 0.25  # a shorter result() only polls the request
 
 
 class Starvation:
-    def __init__(self, threads: int, handlers: Mapping[int, Any]) -> None:
+    def __init__(self, threads: int, handlers: Mapping[int, Any], all: Iterable[Any], is_local: bool) -> None:
         self._threads = threads
-        self._handlers = handlers
+        self._handlers = handlers  # those that use the shared threads
+        self._all = all  # every handler of the bus
+        self._is_local = is_local  # the bus has no Redis
         self._lock = threading.Lock()
         self._blocked = 0  # threads that wait for a reply
         self._overdue = 0  # those of them that have waited for long
@@ -62,11 +64,18 @@ class Starvation:
         return why
 
     def _explain(self, type: str, needs_backlog: bool) -> Optional[str]:
+        """A handler with a wildcard may only observe, so it counts as the responder only if nothing else can reply."""
         for handler in list(self._handlers.values()):
-            responds = handler.pattern != ">" and lib.evbus_pattern_matches(handler.pattern, type)
+            responds = handler.pattern == type or self._sole_receiver(type) is handler
             if responds and (handler.is_busy() or not needs_backlog):
                 return (
                     f"all workers ({self._threads}) wait for replies, and the responder for {handler.pattern} needs "
                     "one: raise the setting workers, or give the responder its own threads with concurrency="
                 )
         return None
+
+    def _sole_receiver(self, type: str) -> Any:
+        if not self._is_local:
+            return None
+        found = [one for one in list(self._all) if one.pattern != ">" and lib.evbus_pattern_matches(one.pattern, type)]
+        return found[0] if len(found) == 1 else None

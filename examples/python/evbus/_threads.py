@@ -16,7 +16,7 @@ from ._answer import in_handler, this_thread
 from ._event import Event
 from ._handler import LATER, Handler, Spec
 from ._isolation import Eraser, local_eraser, on_new_thread
-from ._lib import BusHandle, lib
+from ._lib import BusHandle, api, lib
 from ._memory import memory
 from ._options import Options, Settings, concurrency, log, option_string
 from ._queue import BATCH, Batch, Queue
@@ -40,7 +40,8 @@ class Pool:
         for queue in self._queues:
             self._poll.register(queue, select.POLLIN)
         self._handlers: Dict[int, Threads] = {}  # by tag
-        self.starvation = Starvation(size, self._handlers)
+        is_local = api.evbus_mode_name(api.evbus_mode(bus.value)) == b"local-only"
+        self.starvation = Starvation(size, self._handlers, bus.handlers, is_local)
         self._tags = itertools.count(1)
         self._turn = threading.Lock()
         self.taking = threading.Lock()  # held from taking a batch until its handler has admitted it

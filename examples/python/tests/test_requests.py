@@ -10,7 +10,7 @@ from support import WithRedis, until
 
 
 class Starvation(unittest.TestCase):
-    def ask_from_handler(self, workers: int, timeout: float, **options: Any) -> list[object]:
+    def ask_from_handler(self, workers: int, timeout: float, pattern: str = "price.get", **options: Any) -> list[object]:
         results: list[object] = []
 
         def ask(_: evbus.Event) -> None:
@@ -20,7 +20,7 @@ class Starvation(unittest.TestCase):
                 results.append(problem.message)
 
         with evbus.Bus("", workers=workers) as bus:
-            bus.subscribe("price.get", lambda request: request.reply(3), **options)
+            bus.subscribe(pattern, lambda request: request.reply(3), **options)
             bus.subscribe("order", ask)
             for count in (1, 2):
                 bus.publish("order")
@@ -33,12 +33,38 @@ class Starvation(unittest.TestCase):
         self.assertTrue(all("raise the setting workers" in str(result) for result in results), results)
         self.assertEqual(sum("all workers (1) wait for replies" in line for line in logs.output), 1)
 
+    def test_a_wildcard_is_named_if_nothing_else_can_reply(self) -> None:
+        with self.assertLogs("evbus", "WARNING") as logs:
+            self.ask_from_handler(1, 0.05, "price.*")
+        self.assertIn("the responder for price.* needs one", str(logs.output))
+
     def test_a_responder_with_a_thread_is_not_blamed(self) -> None:
         with self.assertLogs("evbus", "WARNING") as logs:
             logging.getLogger("evbus").warning("nothing else")
             self.assertEqual(self.ask_from_handler(2, 30), [3, 3])
             self.assertEqual(self.ask_from_handler(1, 30, concurrency=1), [3, 3])
         self.assertEqual(len(logs.output), 1, logs.output)
+
+
+class Observer(WithRedis):
+    def test_it_is_not_blamed_for_a_remote_responder(self) -> None:
+        errors: list[str] = []
+
+        def ask(_: evbus.Event) -> None:
+            try:
+                bus.request("price.get", timeout=0.3).result()
+            except evbus.Timeout as problem:
+                errors.append(problem.message)
+
+        with self.bus() as remote, self.bus(workers=1) as bus:
+            remote.subscribe("price.get", lambda _: None).wait(30)
+            bus.subscribe("price.*", lambda _: None)
+            bus.subscribe("order", ask).wait(30)
+            with self.assertLogs("evbus", "WARNING") as logs:
+                logging.getLogger("evbus").warning("nothing else")
+                bus.publish("order")
+                until(lambda: bool(errors), 30)
+        self.assertNotIn("workers", str(errors + logs.output))
 
 
 class Refusal(WithRedis):

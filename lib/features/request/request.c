@@ -535,26 +535,32 @@ static int check_wait(const struct evbus *bus, int timeout_ms)
     return rc;
 }
 
-/* Whether a subscription needs a worker for requests of this type; if so, `why` explains it. One
- * to ">" only observes. */
+/* Whether a responder needs a worker for requests of this type; if so, `why` explains it. A
+ * subscription with a wildcard may only observe, so it counts only if nothing else can reply. */
 static bool find_starved(const struct evbus *bus, const char *type, bool needs_backlog,
                          char why[EVB_REASON_TEXT])
 {
     struct evb_walk walk = evb_registry_walk(&bus->registry);
+    bool is_exact = false;
+    int receivers = 0;
     why[0] = '\0';
     while (evb_walk_next(&walk)) {
         const evbus_sub *sub = walk.sub;
         const char *pattern = sub->entry->pattern;
-        if (why[0] || !sub->lanes || !sub->lanes->workers || !strcmp(pattern, ">") ||
-            !evb_pattern_matches(pattern, strlen(pattern), type, strlen(type)) ||
+        if (!strcmp(pattern, ">") ||
+            !evb_pattern_matches(pattern, strlen(pattern), type, strlen(type)))
+            continue;
+        receivers++;
+        if (is_exact || !sub->lanes || !sub->lanes->workers ||
             (needs_backlog && evbus_sub_stat(sub, "queued") <= 0))
             continue;
+        is_exact = !strcmp(pattern, type);
         snprintf(why, EVB_REASON_TEXT,
                  "all workers (%d) wait for replies, and the responder for %.200s needs one: raise "
                  "the setting workers, run the responder on the loop, or use evbus_request_async()",
                  bus->workers.count, pattern);
     }
-    return why[0];
+    return why[0] && (is_exact || (receivers == 1 && !bus->wants_redis));
 }
 
 /* `waiting`: the number of workers in evbus_request(). Logs only the first starvation. */
