@@ -10,7 +10,7 @@ from support import WithRedis, until
 
 
 class Starvation(unittest.TestCase):
-    def ask_from_handler(self, workers: int, timeout: float, pattern: str = "price.get", **options: Any) -> list[object]:
+    def ask_from_handler(self, workers: int, timeout: float, on: str = "price.get", **options: Any) -> list[object]:
         results: list[object] = []
 
         def ask(_: evbus.Event) -> None:
@@ -20,7 +20,7 @@ class Starvation(unittest.TestCase):
                 results.append(problem.message)
 
         with evbus.Bus("", workers=workers) as bus:
-            bus.subscribe(pattern, lambda request: request.reply(3), **options)
+            bus.subscribe(on, lambda request: request.reply(3), **options)
             bus.subscribe("order", ask)
             for count in (1, 2):
                 bus.publish("order")
