@@ -87,7 +87,7 @@ struct evb_simulation {           /* of watch.c, between a test's thread and the
     _Atomic int64_t idle_till_ms; /* monotonic: only periodic work is due before; 0: not idle */
     /* loop only */
     int64_t disconnected_ms; /* monotonic: when a turn last found it so */
-    bool is_clearing;        /* evbus_memory_clear() runs: the loss of the data is no gap */
+    atomic_bool is_clearing; /* evbus_memory_clear() runs: what it discards is not reported */
 };
 
 struct evb_increase { /* a counter, and when a sample last found it increased */

@@ -335,8 +335,10 @@ static void on_drop(struct evb_metrics *metrics, const struct evb_drop *drop)
     evb_states_note_drop(bus, drop);
     int64_t events = drop->batched ? drop->batched : drop->events;
     int64_t unexpected = is_unexpected(bus, drop) ? events - drop->reported : 0;
-    add(bus, drop, true, unexpected);
-    add(bus, drop, false, events - unexpected);
+    if (!atomic_load(&bus->simulation.is_clearing)) {
+        add(bus, drop, true, unexpected);
+        add(bus, drop, false, events - unexpected);
+    }
     note_remote_loss(bus, drop);
 }
 

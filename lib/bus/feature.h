@@ -82,6 +82,7 @@ struct evb_feature {
      * time. True: there are more than before. */
     bool (*find_blocked)(struct evbus *bus, int64_t horizon_ms);
     bool (*reconnect)(struct evbus *bus); /* true: it had a connection that was waiting to retry */
+    void (*renew)(struct evbus *bus);     /* its EVB_TIMER_RENEWAL timers are about to fire early */
     void (*clear)(struct evbus *bus);     /* discards pending work; the bus is disconnected */
 
     /* Hooks for a subscription. Any thread. */

@@ -39,6 +39,8 @@ static void report(evbus_sub *sub, enum evb_flow_loss loss)
 {
     struct evbus *bus = sub->keeper;
     struct evb_flow *flow = sub->extra->flow;
+    if (atomic_load(&bus->simulation.is_clearing))
+        return;
     pthread_mutex_lock(&sub->lock);
     long long count = ++flow->unreported[loss];
     bool is_due = evb_log_due(&flow->reported_ms[loss], REPORT_EVERY_MS);

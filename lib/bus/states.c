@@ -4,6 +4,7 @@
 #include "base/drop.h"
 #include "base/json_write.h"
 #include "local/queue.h"
+#include "local/retrier.h"
 #include <string.h>
 
 enum {
@@ -42,9 +43,10 @@ static unsigned sample_counters(evbus_sub *sub, struct evb_sub_samples *samples,
         samples->before[1] = now;
         samples->period_end_ms = now_ms + PERIOD_MS;
     }
-    bool is_failing = sample_recent(&samples->failures, now.failed, now_ms) &&
-                      (evb_sub_consecutive_failures(sub) >= FAILURES_LEAST ||
-                       evb_totals_are_failing(since(now, samples->before[0])));
+    bool is_current = sample_recent(&samples->failures, now.failed, now_ms) ||
+                      (sub->extra->retrier && evb_retrier_has_failing(sub->extra->retrier));
+    bool is_failing = is_current && (evb_sub_consecutive_failures(sub) >= FAILURES_LEAST ||
+                                     evb_totals_are_failing(since(now, samples->before[0])));
     bool has_loss = sample_recent(&samples->losses, atomic_load(&sub->dropped), now_ms);
     return (is_failing ? EVB_STATE_FAILING : 0) | (has_loss ? EVB_STATE_LOSS : 0) |
            (now_ms < samples->gap_until_ms ? EVB_STATE_GAP : 0);
@@ -99,6 +101,40 @@ void evb_bus_update_states(evbus *bus, unsigned of_subs)
     bool has_gap = now_ms < atomic_load(&bus->states.gap_until_ms);
     atomic_store(&bus->states.current,
                  of_subs | (has_loss ? EVB_STATE_LOSS : 0) | (has_gap ? EVB_STATE_GAP : 0));
+}
+
+static void forget_increase(struct evb_increase *recent, int64_t count)
+{
+    atomic_store(&recent->count, count);
+    atomic_store(&recent->until_ms, 0);
+}
+
+static void clear_sub(evbus_sub *sub)
+{
+    struct evb_totals now = totals_of(sub);
+    int64_t dropped = atomic_load(&sub->dropped);
+    atomic_store(&sub->failure_run, 0);
+    atomic_store(&sub->states, 0);
+    pthread_mutex_lock(&sub->lock);
+    struct evb_watch *watch = now.failed > 0 || dropped > 0 ? evb_watch_of(sub) : sub->watch;
+    if (watch) {
+        forget_increase(&watch->samples.failures, now.failed);
+        forget_increase(&watch->samples.losses, dropped);
+        watch->samples.before[0] = watch->samples.before[1] = now;
+        watch->samples.gap_until_ms = watch->since_ms = 0;
+    }
+    pthread_mutex_unlock(&sub->lock);
+}
+
+void evb_states_clear(evbus *bus)
+{
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk))
+        clear_sub(walk.sub);
+    forget_increase(&bus->states.losses, evb_bus_lost_events(bus));
+    atomic_store(&bus->states.gap_until_ms, 0);
+    atomic_store(&bus->states.general_gap_ms, 0);
+    atomic_store(&bus->states.current, 0);
 }
 
 /* Both parts of `dropped` have a counter, because a difference of two counters can decrease between

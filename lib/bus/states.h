@@ -22,6 +22,7 @@ struct evb_gap;
 unsigned evb_sub_update_states(evbus_sub *sub, bool is_stalled);
 /* `of_subs`: the union of its subscriptions' states. */
 void evb_bus_update_states(evbus *bus, unsigned of_subs);
+void evb_states_clear(evbus *bus); /* earlier failures, losses and gaps no longer count */
 void evb_states_note_drop(evbus *bus, const struct evb_drop *drop);
 void evb_states_note_gap(evbus *bus, const struct evb_gap *gap); /* no lock may be held */
 

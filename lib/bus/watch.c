@@ -2,10 +2,13 @@
 #include "bus/watch.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "bus/drops.h"
 #include "bus/feature.h"
 #include "bus/rollback.h"
+#include "bus/states.h"
 #include "config/url.h"
 #include "local/explicit.h"
+#include "local/shortage.h"
 #include "redis/conn/memory.h"
 #include <evbus_test.h>
 
@@ -57,17 +60,21 @@ static bool select_all(evbus_event *event, void *user)
     return true;
 }
 
-/* The features keep track of the backlogs of other subscriptions. */
+/* Groups and claims clear their own backlogs. */
 static void clear_backlogs(struct evbus *bus)
 {
     struct evb_walk walk = evb_registry_walk(&bus->registry);
-    while (evb_walk_next(&walk))
-        if (walk.sub->source == EVB_SOURCE_BUS && !walk.sub->hold)
+    while (evb_walk_next(&walk)) {
+        if (walk.sub->source != EVB_SOURCE_GROUP && !walk.sub->hold)
             evb_sub_withdraw(walk.sub, select_all, NULL);
+        if (walk.sub->extra->flow)
+            evb_shortage_clear(walk.sub->extra->flow);
+    }
 }
 
 static void clear(struct evbus *bus)
 {
+    evb_drops_flush(bus);
     bus->simulation.is_clearing = true;
     EVB_PARTITIONS(bus, part) {
         evb_redis_stop(&part->redis);
@@ -92,6 +99,8 @@ static bool serve(struct evbus *bus, enum evb_request request)
     case EVB_REQUEST_RECONNECT:
         return reconnect(bus);
     case EVB_REQUEST_RENEW:
+        EVB_FEATURES(renew, feature)
+            feature->renew(bus);
         evb_timer_renew_now(&bus->loop);
         evb_timer_follow(&bus->loop);
         break;
@@ -109,6 +118,7 @@ static bool serve(struct evbus *bus, enum evb_request request)
     case EVB_REQUEST_END_CLEAR:
         EVB_PARTITIONS(bus, part)
             evb_rollback_decide(part);
+        evb_states_clear(bus);
         bus->simulation.is_clearing = false;
         break;
     }

@@ -415,6 +415,37 @@ bool evb_retrier_close(struct evb_retrier *retrier,
     return any;
 }
 
+static bool select_all(evbus_event *event, void *user)
+{
+    (void)event, (void)user;
+    return true;
+}
+
+/* No worker is recruited before the events have left the lanes. */
+void evb_retrier_discard(struct evb_retrier *retrier)
+{
+    evbus_sub *sub = retrier->sub;
+    struct evb_node due;
+    take_due(retrier, INT64_MAX, &due);
+    EVB_LIST_EACH(&due, node)
+        end_backoff(evb_container(node, struct attempts, waiting));
+    pthread_mutex_lock(&sub->lock);
+    evbus_event *retried = sub->backlog ? sub->backlog->retried : NULL;
+    if (retried)
+        sub->backlog->retried = NULL;
+    pthread_mutex_unlock(&sub->lock);
+    evbus_event_unref(retried);
+    evb_sub_withdraw(sub, select_all, NULL);
+}
+
+bool evb_retrier_has_failing(struct evb_retrier *retrier)
+{
+    pthread_mutex_lock(&retrier->lock);
+    bool any = !evb_list_empty(&retrier->failing);
+    pthread_mutex_unlock(&retrier->lock);
+    return any;
+}
+
 bool evb_retrier_describe(struct evb_retrier *retrier, char *text, size_t room)
 {
     pthread_mutex_lock(&retrier->lock);

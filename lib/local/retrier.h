@@ -30,7 +30,7 @@ void evb_retrier_init(struct evb_retrier *retrier, evbus_sub *sub, int64_t most,
 void evb_retrier_fini(struct evb_retrier *retrier);
 
 /* Ends the backoffs that are due. Returns the monotonic time of the next; INT64_MAX: none. Loop
- * only, like the next two. */
+ * only, like the next three. */
 int64_t evb_retrier_resume(struct evb_retrier *retrier, int64_t now_ms);
 /* Ends all backoffs, including those that the running calls would begin. */
 void evb_retrier_interrupt(struct evb_retrier *retrier);
@@ -38,7 +38,11 @@ void evb_retrier_interrupt(struct evb_retrier *retrier);
  * which case a stage must refuse it. False: there were none. */
 bool evb_retrier_close(struct evb_retrier *retrier,
                        bool (*leave)(evbus_sub *sub, evbus_event *event));
+/* Discards the events that wait for a retry, and the rest of the backlog. */
+void evb_retrier_discard(struct evb_retrier *retrier);
 
+bool evb_retrier_has_failing(
+    struct evb_retrier *retrier); /* an event has failed, and is unfinished */
 /* Describes the event that has been failing the longest. False: there is none. */
 bool evb_retrier_describe(struct evb_retrier *retrier, char *text, size_t room);
 

@@ -355,6 +355,20 @@ bool evb_shortage_may_resume(struct evb_flow *flow)
     return true;
 }
 
+void evb_shortage_clear(struct evb_flow *flow)
+{
+    evb_shortage_forget(flow);
+    for (int i = 0; i < EVB_FLOW_RETURNING; i++)
+        atomic_store(&flow->returning[i], 0);
+    for (int i = 0; i < EVB_FLOW_OPTIONAL; i++)
+        atomic_store(&flow->optional[i], NULL);
+    atomic_store(&flow->width, 0);
+    atomic_store(&flow->timeouts, 0);
+    atomic_store(&flow->solo, false);
+    evb_shortage_may_resume(flow); /* succeeds without an obstacle */
+    evb_flow_resume(flow);
+}
+
 void evb_shortage_forget(struct evb_flow *flow)
 {
     set_obstacle(flow, (struct evb_obstacle){0});

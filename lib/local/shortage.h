@@ -49,6 +49,7 @@ void evb_shortage_finish(const struct evb_input *input);
 
 /* Ends the pause if there is room, or to try another input. False: it goes on. Loop only. */
 bool evb_shortage_may_resume(struct evb_flow *flow);
+void evb_shortage_clear(struct evb_flow *flow);  /* ends the pause, forgets shortages; loop only */
 void evb_shortage_forget(struct evb_flow *flow); /* the subscription has ended */
 
 #endif

@@ -394,10 +394,13 @@ static void work(struct evb_store_server *server, const struct pollfd *polls, in
             write_some(server, &server->conns[i]);
 }
 
+enum { MAX_BUSY_ROUNDS = 1000 }; /* lets a waiting thread give up on clients that never rest */
+
 static void *serve(void *arg)
 {
     struct evb_store_server *server = arg;
     struct pollfd polls[CONNS + 2];
+    int busy_rounds = 0; /* while a thread waits in wait_idle() */
     uselocale(server->locale);
     pthread_mutex_lock(&server->lock);
     while (!server->stopping) {
@@ -413,7 +416,10 @@ static void *serve(void *arg)
         unsigned moved = server->moved;
         if (watched > 1)
             work(server, polls, (int)watched - 2);
-        if (ready <= 0 && moved == server->moved && server->state == server->state_now) {
+        busy_rounds += asked != server->settled && moved != server->moved;
+        bool is_idle = ready <= 0 && moved == server->moved;
+        if ((is_idle || busy_rounds >= MAX_BUSY_ROUNDS) && server->state == server->state_now) {
+            busy_rounds = 0;
             server->settled = asked;
             pthread_cond_broadcast(&server->settled_more);
         }
@@ -424,7 +430,8 @@ static void *serve(void *arg)
 
 /* ---- other threads ---- */
 
-/* Under lock: waits until the server thread has applied all changes and is idle. */
+/* Under lock: waits until the server thread has applied all changes, and is idle or has
+ * been busy for MAX_BUSY_ROUNDS. */
 static void wait_idle(struct evb_store_server *server)
 {
     unsigned asked = ++server->asked;

@@ -434,7 +434,7 @@ void evb_group_on_timer(void *groups)
 {
     struct evb_groups *all = groups;
     int64_t now_ms = evb_clock_mono_ms();
-    bool beats = is_due(&all->beat_at_ms, now_ms, all->wire.beat_ms) || evb_ahead_next_skip_ms();
+    bool beats = is_due(&all->beat_at_ms, now_ms, all->wire.beat_ms);
     bool renews = is_due(&all->renew_at_ms, now_ms, all->reclaim_ms / 3);
     bool takes = is_due(&all->takeover_at_ms, now_ms, all->reclaim_ms / 2);
     if (beats)
@@ -894,6 +894,7 @@ const struct evb_feature evb_feature_group = {.labelled = labelled,
                                               .idle_till_ms = evb_group_idle_till_ms,
                                               .find_blocked = evb_group_find_blocked,
                                               .reconnect = evb_group_reconnect,
+                                              .renew = evb_group_beat_now,
                                               .clear = evb_group_clear,
                                               .attach = attach,
                                               .start = start,

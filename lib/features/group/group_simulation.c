@@ -31,6 +31,13 @@ int64_t evb_group_idle_till_ms(struct evbus *bus)
     return all->due_at_ms;
 }
 
+void evb_group_beat_now(struct evbus *bus)
+{
+    struct evb_groups *all = groups_of(bus);
+    if (all)
+        all->beat_at_ms = 0;
+}
+
 /* A handler on the loop would keep its own timeout from firing, and this from running. */
 static bool find_blocked(struct evb_member *member, int64_t horizon_ms)
 {

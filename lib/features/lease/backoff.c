@@ -125,6 +125,12 @@ static void on_ended(evbus_sub *sub)
         evb_bus_progress(sub->keeper);
 }
 
+static void clear(struct evbus *bus)
+{
+    EVB_LIST_EACH(backoffs_of(bus), node)
+        evb_retrier_discard(&evb_container(node, struct backoff, node)->retrier);
+}
+
 static int open_backoffs(struct evbus *bus)
 {
     evb_list_init(backoffs_of(bus));
@@ -135,6 +141,7 @@ const struct evb_feature evb_feature_durable_backoff = {.state = sizeof(struct e
                                                         .open = open_backoffs,
                                                         .progress = look,
                                                         .close = close_backoffs,
+                                                        .clear = clear,
                                                         .attach = attach,
                                                         .start = start,
                                                         .ended = on_ended,

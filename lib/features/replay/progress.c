@@ -614,6 +614,17 @@ bool evb_progress_complete(struct evb_progress *progress, uint64_t key)
     return first_move;
 }
 
+void evb_progress_forget_pending(struct evb_progress *progress)
+{
+    pthread_mutex_lock(&progress->lock);
+    EVB_LIST_EACH(&progress->placed, node)
+        remove_pending(progress, pending_of(node));
+    EVB_LIST_EACH(&progress->unplaced, node)
+        remove_pending(progress, pending_of(node));
+    progress->is_too_far = false;
+    pthread_mutex_unlock(&progress->lock);
+}
+
 /* ---- the checkpoint ---- */
 
 bool evb_progress_has_checkpoint(const struct evb_progress *progress)

@@ -122,6 +122,8 @@ void evb_progress_pause(struct evb_progress *progress);
 /* PAUSED: delivered events whose handler has not begun are cancelled, and will be delivered
  * again. */
 void evb_progress_recall(struct evb_progress *progress);
+/* The pending events are discarded, and no longer hold the checkpoint back. */
+void evb_progress_forget_pending(struct evb_progress *progress);
 /* The handled event with this evb_seen_key() is read and delivered again. */
 void evb_progress_redeliver(struct evb_progress *progress, uint64_t key);
 /* The connection is lost, and the next server may have another history. */

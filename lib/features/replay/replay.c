@@ -876,6 +876,12 @@ static int64_t gauge_lag(const struct evbus *bus)
     return most_ms;
 }
 
+static void clear(struct evbus *bus)
+{
+    EVB_LIST_EACH(evb_replays_of(bus), node)
+        evb_progress_forget_pending(&evb_container(node, struct evb_replay, node)->progress);
+}
+
 static const struct evb_gauge gauges[] = {{"history_lag_ms", gauge_lag}, {NULL, NULL}};
 static const struct evb_labelled labelled[] = {
     {"history_lag_seconds", "Lag of a subscription that reads the history", read_lag, 0},
@@ -890,6 +896,7 @@ const struct evb_feature evb_feature_replay = {.gauges = gauges,
                                                .heartbeat = on_heartbeat,
                                                .progress = look,
                                                .close = close_replays,
+                                               .clear = clear,
                                                .attach = attach,
                                                .start = on_start,
                                                .wait = wait,

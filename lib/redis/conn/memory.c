@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/fork.h"
+#include "base/wait.h"
 #include "config/url.h"
 #include "redis/conn/memory_module.h"
 #include <dlfcn.h>
@@ -158,10 +159,22 @@ int evb_memory_step(int64_t ms)
     return module ? module->step(&host, ms) : EVBUS_ENOTSUP;
 }
 
+enum { SETTLE_MS = 10000 };
+
+static _Thread_local int64_t settle_end_ms;
+
+static int turn_until_deadline(int64_t ms, void (*moved)(void *user), void *user)
+{
+    if (evb_time_left_ms(settle_end_ms) <= 0)
+        return evb_fail(EVBUS_ETIMEDOUT, "the buses have not become idle within %d ms", SETTLE_MS);
+    return evb_ahead_turn(ms, moved, user);
+}
+
 int evb_memory_settle(void)
 {
-    static const struct evb_memory_host loops_only = {.clock_advance = evb_ahead_turn};
+    static const struct evb_memory_host loops_only = {.clock_advance = turn_until_deadline};
     const struct evb_memory_module *module = load();
+    settle_end_ms = evb_deadline_ms(SETTLE_MS);
     return module ? module->step(&loops_only, 0) : EVBUS_ENOTSUP;
 }
 

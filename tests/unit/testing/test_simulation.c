@@ -151,9 +151,11 @@ END_TEST
 
 START_TEST(clear_discards_backlogs_and_batches)
 {
+    static const char *const options[] = {"", "group=g", "durable=d", "from=all"};
     evbus_event *event = evbus_event_new("order.paid");
     evbus_queue *queue = evbus_queue_open(bus, NULL);
-    evbus_sub *sub = evbus_queue_subscribe(queue, "order.>", _i ? "group=g" : NULL, 0);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "order.>", options[_i], 0);
+    ck_assert_msg(sub, "%s", evbus_last_error());
     advance(0);
     publish(0);
     ck_assert_int_ge(evbus_publish_event(bus, event, EVBUS_BATCH), 0);
@@ -166,6 +168,139 @@ START_TEST(clear_discards_backlogs_and_batches)
     advance(0);
     ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
     evbus_event_unref(event);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+END_TEST
+
+static const char *const retrying[] = {"group=g retries=20",
+                                       "group=g retries=20 from=all key=none deliver=workers",
+                                       "durable=d retries=forever",
+                                       "durable=d retries=forever deliver=workers",
+                                       "leader=l retries=forever",
+                                       "leader=l retries=forever deliver=workers",
+                                       "claim=c"};
+
+enum { RETRYING = sizeof retrying / sizeof retrying[0] };
+
+static int fail_until_released(evbus_sub *sub, evbus_event *event, void *user)
+{
+    handle_count(sub, event, user);
+    return released ? 0 : -1;
+}
+
+static void subscribe_retrying(int kind)
+{
+    bus_subscribe(bus, kind == 1 ? "order.*" : "order.paid", retrying[kind], fail_until_released,
+                  &handled);
+    advance(0);
+}
+
+static bool health_has(const char *text)
+{
+    char *health = evbus_health_json(bus);
+    bool has = strstr(health, text);
+    evbus_string_free(health);
+    return has;
+}
+
+START_TEST(advance_passes_distant_retries)
+{
+    subscribe_retrying(_i);
+    publish(0);
+    advance(600000);
+    ck_assert_int_ge(handled, 5);
+    released = true;
+    handled = 0;
+    advance(HOUR_MS);
+    ck_assert_int_eq(handled, 1);
+}
+END_TEST
+
+START_TEST(clear_discards_retries_and_states)
+{
+    subscribe_retrying(_i);
+    for (int i = 0; i < 6; i++)
+        publish(0);
+    advance(60000);
+    ck_assert(health_has("\"failing\""));
+    clear();
+    ck_assert(health_has("\"states\":[]") && health_has("\"status\":\"healthy\""));
+    released = true;
+    handled = 0;
+    publish(0);
+    advance(0);
+    ck_assert_int_eq(handled, 1);
+    advance(120000);
+    ck_assert_int_eq(handled, 1);
+    ck_assert_int_eq(gaps, 0);
+}
+END_TEST
+
+START_TEST(held_event_is_failing_throughout_a_long_backoff)
+{
+    subscribe_retrying(2);
+    publish(0);
+    for (int minute = 0; minute < 40; minute++) {
+        advance(60000);
+        ck_assert_msg(health_has("\"failing\""), "minute %d", minute);
+    }
+}
+END_TEST
+
+static void count_drop(int level, const char *line, void *user)
+{
+    if (strstr(line, "dropped"))
+        count_warning(level, line, user);
+}
+
+START_TEST(clear_discards_silently_and_forgets_losses_and_gaps)
+{
+    subscribe_kind(bus, 4);
+    publish(0);
+    advance(0);
+    ck_assert_int_eq(evbus_memory_reset(URL), 0);
+    advance(60000);
+    ck_assert(health_has("\"gap\""));
+    ck_assert_int_eq(evbus_memory_set(URL, EVBUS_TEST_AWAY), 0);
+    advance(0);
+    publish(0);
+    advance(0);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_drop, NULL);
+    clear();
+    advance(2000);
+    ck_assert_int_eq(warnings, 0);
+    ck_assert(health_has("\"states\":[]"));
+}
+END_TEST
+
+static int forward(evbus_sub *sub, evbus_event *event, void *user)
+{
+    handle_count(sub, event, user);
+    return released || evbus_publish(bus, "invoice.due", "{}") >= 0 ? 0 : -1;
+}
+
+START_TEST(clear_ends_a_pause_for_lack_of_room)
+{
+    bus_end(bus);
+    bus = bus_with("redis.url", URL, "publish.wait", "10ms", NULL);
+    evbus_queue *queue = evbus_queue_open(bus, "size=1");
+    evbus_sub *sub = evbus_queue_subscribe(queue, "invoice.due", "scope=local", 0);
+    ck_assert_msg(sub, "%s", evbus_last_error());
+    bus_subscribe(bus, "order.paid", retrying[2 * _i], forward, &handled);
+    advance(0);
+    for (int i = 0; i < 3; i++)
+        publish(0);
+    advance(60000);
+    ck_assert_int_gt(handled, 3);
+    clear();
+    released = true;
+    handled = 0;
+    publish(0);
+    advance(0);
+    ck_assert_int_eq(handled, 1);
+    advance(120000);
+    ck_assert_int_eq(handled, 1);
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
 }
@@ -278,18 +413,30 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("simulation");
     TCase *tests = tcase_create("simulation"), *blocked = tcase_create("blocked");
+    TCase *retries = tcase_create("retries"), *leftovers = tcase_create("leftovers");
     suite_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, cleared_bus_is_connected_with_its_subscriptions, 0, KINDS);
     tcase_add_loop_test(tests, clear_discards_what_an_outage_has_held, 0, KINDS);
     tcase_add_loop_test(tests, clear_discards_follow_ups_and_dead_letters, 0, KINDS + 1);
-    tcase_add_loop_test(tests, clear_discards_backlogs_and_batches, 0, 2);
     tcase_add_loop_test(tests, idle_waits_for_the_reconnect_but_not_for_an_outage, 0, 3);
     tcase_add_loop_test(tests, month_keeps_leases_and_groups_alive, 0, KINDS);
     tcase_add_test(tests, standby_takes_over_in_time_after_a_skip);
     tcase_add_test(tests, group_without_members_expires_during_a_skip);
     tcase_add_test(tests, polls_and_scheduled_events_keep_their_order);
     suite_add_tcase(suite, tests);
+    suite_set_timeout(retries, 60);
+    tcase_add_checked_fixture(retries, setup, teardown);
+    tcase_add_loop_test(retries, advance_passes_distant_retries, 0, RETRYING - 1);
+    suite_add_tcase(suite, retries);
+    suite_set_timeout(leftovers, 60);
+    tcase_add_checked_fixture(leftovers, setup, teardown);
+    tcase_add_loop_test(leftovers, clear_discards_backlogs_and_batches, 0, 4);
+    tcase_add_loop_test(leftovers, clear_discards_retries_and_states, 0, RETRYING);
+    tcase_add_loop_test(leftovers, clear_ends_a_pause_for_lack_of_room, 0, 3);
+    tcase_add_test(leftovers, clear_discards_silently_and_forgets_losses_and_gaps);
+    tcase_add_test(leftovers, held_event_is_failing_throughout_a_long_backoff);
+    suite_add_tcase(suite, leftovers);
     suite_set_timeout(blocked, 120);
     tcase_add_checked_fixture(blocked, setup, teardown);
     tcase_add_loop_test(blocked, blocked_handler_times_out_only_if_the_step_includes_that, 0, 2);
