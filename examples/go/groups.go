@@ -23,6 +23,7 @@ type GroupStats struct {
 	LostAtMS    int64         `json:"lost_at_ms"` // Unix time of the last loss, or 0
 	Paused      bool          `json:"paused"`
 	Limit       int64         `json:"limit"`
+	Copying     bool          `json:"copying"` // stored events are still to be copied
 	Members     []MemberStats `json:"members"`
 }
 

@@ -169,6 +169,7 @@ export interface GroupStats {
   lost_at_ms: number;
   paused: boolean;
   limit: number;
+  copying: boolean;
   members: Array<{ name: string; in_hand: number; silent_ms: number }>;
 }
 

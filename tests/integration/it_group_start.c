@@ -442,6 +442,143 @@ START_TEST(a_purge_ends_the_copy)
 }
 END_TEST
 
+/* ---- blocked keys and live traffic ---- */
+
+static int fail_first_key(evbus_sub *sub, evbus_event *event, void *user)
+{
+    int key, number;
+    return event_numbers(event, &key, &number) && key == 0 ? -1 : recorder_handle(sub, event, user);
+}
+
+static void join_with_failing_key(void)
+{
+    char options[200];
+    bus_end(worker);
+    worker = open_connected("group.retry.delay", "30m");
+    snprintf(options, sizeof options, "group=g from=all %s", kind->options);
+    await_joined(bus_subscribe(worker, kind->pattern, options, fail_first_key, &handled));
+}
+
+/* With an exact type, each event of the key awaits its own retry. */
+START_TEST(a_failing_key_does_not_stop_the_others)
+{
+    begin(_i);
+    publish(KEYS * (WINDOW + 100));
+    join_with_failing_key();
+    publish(KEYS);
+    await_handled(total - published[0]);
+    if (kind->is_ordered)
+        ck_assert_int_eq(handled.reordered, 0);
+    end();
+}
+END_TEST
+
+START_TEST(blocked_jobs_are_bounded_by_size)
+{
+    enum { BYTES = 200000, MIB = (1 << 20) / BYTES };
+    begin(_i);
+    for (int i = 1; i <= 20 * MIB; i++) {
+        evbus_event *event = event_numbered("job.run", 0, i, BYTES);
+        ck_assert_int_eq(evbus_event_set_attr(event, "customer", "0"), 0);
+        ck_assert_int_gt(evbus_publish_event(publisher, event, 0), 0);
+        evbus_event_unref(event);
+        ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
+    }
+    join_with_failing_key();
+    for (struct wait wait = wait_for(SOON); backlog() < 6 * MIB;)
+        ck_assert_msg(wait_more(&wait), "only %lld jobs were copied", backlog());
+    for (struct wait wait = watch_for(1000); wait_more(&wait);)
+        ck_assert_int_le(backlog(), 14 * MIB);
+    end();
+}
+END_TEST
+
+/* Each live job publishes its successor, so the live backlog never shrinks. */
+static int renew_live_job(evbus_sub *sub, evbus_event *event, void *user)
+{
+    if (event_number(event) > 0)
+        return recorder_handle(sub, event, user);
+    return evbus_publish(worker, "job.run", "{}") > 0 ? 0 : -1;
+}
+
+START_TEST(a_live_backlog_does_not_starve_the_copy)
+{
+    enum { LIVE = 2 * WINDOW, LIMIT = LIVE + WINDOW + 100 };
+    begin(0);
+    publish(3 * WINDOW);
+    peer_kill(start_stuck_member());
+    for (int i = 0; i < LIVE; i++)
+        ck_assert_int_gt(bus_publish(publisher, "job.run", "{}"), 0);
+    ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
+    if (_i)
+        ck_assert_int_eq(evbus_group_limit(publisher, "job.run", "g", LIMIT, suite_patience(SOON)),
+                         1);
+    bus_end(worker);
+    worker = open_connected("group.consumer", "stuck");
+    evbus_sub *sub = bus_subscribe(worker, "job.run", "group=g size=16", renew_live_job, &handled);
+    for (struct wait wait = wait_for(SOON); recorder_received(&handled) < total;) {
+        ck_assert_msg(wait_more(&wait), "%ld were handled", recorder_received(&handled));
+        ck_assert_int_le(backlog(), LIMIT);
+    }
+    bus_unsubscribe(sub);
+    end();
+}
+END_TEST
+
+/* ---- figures ---- */
+
+static bool report_has(const char *text)
+{
+    char *report = evbus_groups_json(publisher, NULL, suite_patience(SOON));
+    ck_assert_msg(report, "%s", evbus_last_error());
+    bool found = strstr(report, text) != NULL;
+    free(report);
+    return found;
+}
+
+static double number_after(char *text, const char *name, char separator)
+{
+    const char *found = text ? strstr(text, name) : NULL;
+    double number = found ? atof(strchr(found, separator) + 1) : -1;
+    free(text);
+    return number;
+}
+
+START_TEST(the_figures_show_uncopied_events)
+{
+    begin(_i);
+    publish(2 * WINDOW);
+    peer_kill(start_stuck_member());
+    ck_assert(report_has("\"copying\":true"));
+    ck_assert_int_eq(evbus_group_pause(publisher, kind->pattern, "g", suite_patience(SOON)), 1);
+    bus_end(worker);
+    worker = open_connected("group.consumer", "stuck");
+    join(worker, "");
+    ck_assert(report_has("\"copying\":true"));
+    ck_assert_int_eq(evbus_group_resume(publisher, kind->pattern, "g", suite_patience(SOON)), 1);
+    expect_all_without_gap(0);
+    ck_assert(report_has("\"copying\":false") && report_has("\"oldest_ms\":0,"));
+    end();
+}
+END_TEST
+
+START_TEST(the_age_includes_uncopied_events)
+{
+    enum { AGE_MS = 1500 };
+    begin(_i);
+    publish(2 * WINDOW);
+    nap_us(AGE_MS * 1000);
+    peer_kill(start_stuck_member());
+    char *report = evbus_groups_json(publisher, NULL, suite_patience(SOON));
+    ck_assert_double_ge(number_after(report, "\"oldest_ms\"", ':'), AGE_MS);
+    ck_assert_int_eq(evbus_group_pause(publisher, kind->pattern, "g", suite_patience(SOON)), 1);
+    join(worker, "");
+    char *metrics = evbus_metrics_text(worker);
+    ck_assert_double_ge(number_after(metrics, "\nevbus_group_oldest_age_seconds{", ' '), 1);
+    end();
+}
+END_TEST
+
 /* ---- gaps ---- */
 
 static void trim_up_to(const char *position)
@@ -564,6 +701,11 @@ int main(int argc, char **argv)
     add(suite, "large_events", large_events_are_paced_by_size, PLAIN_KINDS);
     add(suite, "limit", half_of_a_limit_is_left_to_publishers, PLAIN_KINDS);
     add(suite, "purge", a_purge_ends_the_copy, PLAIN_KINDS);
+    add(suite, "failing_key", a_failing_key_does_not_stop_the_others, PLAIN_KINDS);
+    add(suite, "blocked_size", blocked_jobs_are_bounded_by_size, PLAIN_KINDS);
+    add(suite, "live_backlog", a_live_backlog_does_not_starve_the_copy, 2);
+    add(suite, "figures", the_figures_show_uncopied_events, PLAIN_KINDS);
+    add(suite, "uncopied_age", the_age_includes_uncopied_events, PLAIN_KINDS);
     add(suite, "trimmed_start", a_trimmed_start_is_a_gap, 2 * PLAIN_KINDS);
     add(suite, "trimmed_early", trimming_before_the_first_connection_is_a_gap, PLAIN_KINDS);
     add(suite, "trimmed_meanwhile", trimming_during_the_copy_is_a_gap, PLAIN_KINDS);

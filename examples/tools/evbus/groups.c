@@ -53,6 +53,16 @@ static int width_of(json_t *groups, const char *key)
     return width;
 }
 
+static bool is_set(json_t *group, const char *key)
+{
+    return json_is_true(json_object_get(group, key));
+}
+
+static const char *state_of(json_t *group)
+{
+    return is_set(group, "paused") ? "paused" : is_set(group, "copying") ? "copying" : "active";
+}
+
 static void print_age_and_loss(json_t *group)
 {
     char age[TABLE_DURATION] = "-", lost[32] = "-";
@@ -62,7 +72,7 @@ static void print_age_and_loss(json_t *group)
         table_format_duration(age, number_of(group, "oldest_ms"));
     if (lost_at > 0 && gmtime_r(&lost_at, &utc))
         strftime(lost, sizeof lost, "%Y-%m-%dT%H:%M:%SZ", &utc);
-    printf("  %6s  %s\n", age, lost);
+    printf(" %6s  %s\n", age, lost);
 }
 
 void groups_print_table(json_t *groups)
@@ -86,7 +96,7 @@ void groups_print_table(json_t *groups)
             printf("  %7lld", number_of(group, "limit"));
         else
             printf("  %7s", "-");
-        printf("  %s", json_is_true(json_object_get(group, "paused")) ? "paused" : "active");
+        printf("  %-7s", state_of(group));
         print_age_and_loss(group);
     }
 }
@@ -100,8 +110,11 @@ static void advise(const struct cli *cli, json_t *groups)
     json_array_foreach(groups, i, group)
     {
         dead += number_of(group, "dead");
-        if (number_of(group, "waiting") && !json_array_size(json_object_get(group, "members")) &&
-            !json_is_true(json_object_get(group, "paused")))
+        if (is_set(group, "copying") && is_set(group, "paused"))
+            cli_note(cli, "%s: the group %s has yet to copy events from the history",
+                     text_of(group, "type"), text_of(group, "group"));
+        if ((number_of(group, "waiting") || is_set(group, "copying")) &&
+            !json_array_size(json_object_get(group, "members")) && !is_set(group, "paused"))
             cli_note(cli, "%s: the group %s has a backlog and no member: start a worker",
                      text_of(group, "type"), text_of(group, "group"));
     }

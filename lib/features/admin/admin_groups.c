@@ -14,7 +14,8 @@
 
 struct row {
     int64_t waiting, in_hand, again, retrying, oldest_ms, lost_at_ms, dead, dead_dropped, limit;
-    bool paused;
+    int64_t copied_ms; /* if `copying`: the time in the history that the copy has reached */
+    bool paused, copying;
     struct evb_buf members; /* owned: a JSON array; empty until the group is read */
     bool exists;            /* in the registry */
     const char *group;      /* follows `type` and its NUL */
@@ -105,6 +106,7 @@ static void write_row(struct evb_buf *out, const void *memory)
     evb_json_integer(out, "lost_at_ms", row->lost_at_ms);
     evb_json_bool(out, "paused", row->paused);
     evb_json_integer(out, "limit", row->limit);
+    evb_json_bool(out, "copying", row->copying);
     evb_json_raw(out, "members", row->members.length ? row->members.data : "[]");
     evb_buf_char(out, '}');
 }
@@ -136,6 +138,10 @@ static bool take_record(struct evb_admin *base, const struct evb_group_record *r
         row->limit = record->value;
     if (record->kind == EVB_GROUP_RECORD_LOST)
         row->lost_at_ms = record->value;
+    if (record->kind == EVB_GROUP_RECORD_COPYING) {
+        row->copying = true;
+        row->copied_ms = record->value;
+    }
     return true;
 }
 
@@ -165,6 +171,8 @@ static bool ask_group(struct groups *all)
     if (evb_pattern_check(row->type, strlen(row->type)) != EVB_PATTERN_EXACT)
         evb_grouped_add_key(groups, &args.keys, "line", row->group, part->prefix, row->type);
     EVB_WORDS(&args.values, EVB_NUMBER(evb_admin_silence_ms(&all->base)));
+    if (row->copying)
+        EVB_WORDS(&args.values, EVB_NUMBER(row->copied_ms));
     return evb_redis_run(&part->redis, EVB_SCRIPT_GROUP, &args, evb_admin_reply, &all->base);
 }
 

@@ -7,11 +7,12 @@
 #include <string.h>
 
 static const struct {
-    const char *mark;
+    const char *mark, *in_value;
     enum evb_group_record_kind kind;
-} settings[] = {{"(paused) ", EVB_GROUP_RECORD_PAUSED},
-                {"(limit) ", EVB_GROUP_RECORD_LIMIT},
-                {"(lost) ", EVB_GROUP_RECORD_LOST}};
+} settings[] = {{"(paused) ", "", EVB_GROUP_RECORD_PAUSED},
+                {"(limit) ", "", EVB_GROUP_RECORD_LIMIT},
+                {"(lost) ", "", EVB_GROUP_RECORD_LOST},
+                {"(missed) ", " paced", EVB_GROUP_RECORD_COPYING}};
 
 /* The field is "MARK GROUP:CHANNEL". */
 static bool take_setting(struct evb_admin *call, const char *field, const char *value,
@@ -21,7 +22,7 @@ static bool take_setting(struct evb_admin *call, const char *field, const char *
     const char *type = colon ? evb_admin_type_of(call, colon + 1) : NULL;
     for (size_t i = 0; type && i < EVB_COUNT(settings); i++) {
         size_t length = strlen(settings[i].mark);
-        if (strncmp(field, settings[i].mark, length) == 0)
+        if (strncmp(field, settings[i].mark, length) == 0 && strstr(value, settings[i].in_value))
             return fn(call, &(struct evb_group_record){settings[i].kind, type, field + length,
                                                        (size_t)(colon - field) - length,
                                                        strtoll(value, NULL, 10)});

@@ -15,12 +15,13 @@ struct evb_group_record { /* borrowed texts; a scan can return a record twice */
         EVB_GROUP_RECORD_EXISTS,
         EVB_GROUP_RECORD_PAUSED,
         EVB_GROUP_RECORD_LIMIT,
-        EVB_GROUP_RECORD_LOST
+        EVB_GROUP_RECORD_LOST,
+        EVB_GROUP_RECORD_COPYING
     } kind;
     const char *type; /* or pattern */
     const char *name; /* not terminated */
     size_t name_length;
-    int64_t value; /* the limit, or the time of the loss */
+    int64_t value; /* the limit, the time of the loss, or the time that the copy has reached */
 };
 
 /* False: no memory. */

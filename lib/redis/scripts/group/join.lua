@@ -107,7 +107,8 @@ mark_alive()
 local delivered, pending = last_delivered(stream)
 local all = pending > 0 and consumers(stream) or {}
 if all.err then return all end
-local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, known_entry ~= '' and now)
+local copied_ms = string.match(redis.call('HGET', registry, missed) or '', '^(%d+)%S+ %S+ paced')
+local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, known_entry ~= '' and now, copied_ms)
 local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
     redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
 local newest = last_entry and last_entry[1] or delivered

@@ -1,7 +1,8 @@
 -- Returns the statistics of a group.
 --
 -- KEYS   its stream; for a pattern group also its line (line.lua)
--- ARGV   how long a member may be silent before it counts as dead (ms)
+-- ARGV   how long a member may be silent before it counts as dead (ms); during a paced copy, the time that it has
+--        reached (figures.lua)
 -- reply  {waiting entries, entries in flight, redelivered entries, waiting entries that await a retry, age of the
 --        oldest entry (ms), member, its entries, how long it has been silent (ms), member, ...}
 --
@@ -16,7 +17,7 @@ local all = consumers(key)
 if all and all.err then return all end
 local clock = redis.pcall('TIME') -- only the age needs this permission
 local now = clock[1] and clock[1] * 1000 + math.floor(clock[2] / 1000)
-local counts = figures(key, redis.call('XLEN', key), all or {}, KEYS[2], now)
+local counts = figures(key, redis.call('XLEN', key), all or {}, KEYS[2], now, ARGV[2])
 local reply = {counts.waiting, counts.in_flight, 0, counts.retrying, counts.age}
 if not all then return reply end
 

@@ -167,11 +167,12 @@ END_TEST
 #define JOB(group, dead, dropped)                                                                  \
     "{\"type\":\"job\",\"group\":\"" group "\",\"waiting\":3,\"in_hand\":2,\"again\":1,"           \
     "\"dead\":" dead ",\"retrying\":1,\"dead_dropped\":" dropped                                   \
-    ",\"oldest_ms\":9,\"lost_at_ms\":0,\"paused\":false,\"limit\":0," MEMBERS "}"
+    ",\"oldest_ms\":9,\"lost_at_ms\":0,\"paused\":false,\"limit\":0,\"copying\":false," MEMBERS    \
+    "}"
 #define OLD                                                                                        \
     "{\"type\":\"old\",\"group\":\"x\",\"waiting\":0,\"in_hand\":0,\"again\":0,\"dead\":2,"        \
     "\"retrying\":0,\"dead_dropped\":0,\"oldest_ms\":0,\"lost_at_ms\":0,\"paused\":false,"         \
-    "\"limit\":0,\"members\":[]}"
+    "\"limit\":0,\"copying\":false,\"members\":[]}"
 
 START_TEST(groups)
 {
