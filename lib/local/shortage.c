@@ -422,8 +422,10 @@ void evb_shortage_clear(struct evb_flow *flow)
     evb_shortage_forget(flow);
     for (int i = 0; i < EVB_FLOW_RETURNING; i++)
         atomic_store(&flow->returning[i], 0);
+    pthread_mutex_lock(&flow->sub->lock);
     for (int i = 0; i < EVB_FLOW_OPTIONAL; i++)
-        atomic_store(&flow->optional[i], NULL);
+        flow->optional[i] = (struct evb_optional){0};
+    pthread_mutex_unlock(&flow->sub->lock);
     atomic_store(&flow->width, 0);
     atomic_store(&flow->timeouts, 0);
     atomic_store(&flow->solo, false);

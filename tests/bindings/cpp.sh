@@ -32,7 +32,7 @@ lint) lint ;;
     check 'the tests compile' compile test
     check 'the tests' "$programs/test"
     check 'the program of the README' tests/harness/readme.sh cpp
-    check 'the follow-up of the README' tests/bindings/follow_ups.sh cpp
+    check 'the follow-up of the README' tests/harness/readme_follow_ups.sh cpp
     summary
     ;;
 *)

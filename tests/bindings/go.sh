@@ -40,7 +40,7 @@ build | lint | race) "$1" ;;
     check 'the tests of the package' in_package go test -count=1 -parallel 4 . ./evbustest
     check 'the same under the race detector' race
     check 'the program of the README' env GOCACHE="$(go env GOCACHE)" tests/harness/readme.sh go
-    check 'the follow-up of the README' tests/bindings/follow_ups.sh go
+    check 'the follow-up of the README' tests/harness/readme_follow_ups.sh go
     summary
     ;;
 *)

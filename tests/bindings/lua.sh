@@ -49,7 +49,7 @@ build | lint) "$1" ;;
     check 'luacheck, and the declarations' lint
     check 'the tests of the module' tests
     check 'the program of the README' tests/harness/readme.sh lua
-    check 'the follow-up of the README' tests/bindings/follow_ups.sh lua
+    check 'the follow-up of the README' tests/harness/readme_follow_ups.sh lua
     summary
     ;;
 *)

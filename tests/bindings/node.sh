@@ -36,7 +36,7 @@ lint) lint ;;
     check 'tsc on the dashboard of evbus-gateway' "$here/node_modules/.bin/tsc" -p examples/tools/gateway/dashboard
     check 'its own tests' npm --prefix "$here/evbus" test
     check 'the program of the README' tests/harness/readme.sh node
-    check 'the follow-up of the README' tests/bindings/follow_ups.sh node
+    check 'the follow-up of the README' tests/harness/readme_follow_ups.sh node
     summary
     ;;
 esac

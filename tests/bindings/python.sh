@@ -83,7 +83,7 @@ check 'Django and SQLAlchemy' frameworks
 check 'evbus.testing' env PYTHONPATH="$folder" python3 "$folder/tests/simulated.py"
 check 'the test of the README' readme_test
 check 'the program of the README' tests/harness/readme.sh python
-check 'the follow-up of the README' tests/bindings/follow_ups.sh python
+check 'the follow-up of the README' tests/harness/readme_follow_ups.sh python
 mkdir "$work/examples"
 cp -r "$folder" "$work/examples/"
 cd "$work" || exit

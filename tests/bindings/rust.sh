@@ -48,7 +48,7 @@ lint) lint ;;
     check 'the tests' in_folder cargo test --quiet --locked
     check 'the documentation' in_folder cargo doc --quiet --locked --no-deps
     check 'the program of the README' tests/harness/readme.sh rust
-    check 'the follow-up of the README' tests/bindings/follow_ups.sh rust
+    check 'the follow-up of the README' tests/harness/readme_follow_ups.sh rust
     summary
     ;;
 *)

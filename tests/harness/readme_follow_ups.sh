@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# follow_ups.sh LANGUAGE...: in each README's example that passes a cause, the published event is a follow-up of its job.
+# readme_follow_ups.sh LANGUAGE...: in each README's example that passes a cause, the published event is a follow-up of its job.
 # The group that receives these events is at its backlog limit, which only a job's follow-ups may exceed. Without the
 # cause, the example must not get them all through. B is the build folder; node needs `node.sh build`.
 set -u
