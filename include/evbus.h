@@ -164,7 +164,7 @@ enum {
     EVBUS_OBSTACLE_OWN = 2,      /* a backlog whose consumer is this thread */
     EVBUS_OBSTACLE_TOO_SMALL = 3 /* the event is larger than the outbox */
 };
-int evbus_last_obstacle(uint64_t *id);
+int evbus_last_obstacle(int64_t *id);
 /* For wrappers such as evbus_jansson.h: stores a negative code and a message as this thread's last
  * failure. Returns the code. */
 int evbus_set_error(int code, const char *message);

@@ -12,7 +12,7 @@ const declarations = `
 const char *evbus_version(void);
 const char *evbus_last_error(void);
 int evbus_last_code(void);
-int evbus_last_obstacle(uint64_t *id);
+int evbus_last_obstacle(int64_t *id);
 void evbus_string_free(char *text);
 
 evbus_config *evbus_config_new(void);

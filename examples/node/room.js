@@ -57,7 +57,7 @@ class Waiters {
         return undefined;
       } catch (error) {
         if (!(error instanceof EvbusError) || error.code !== 'EVBUS_EFULL') throw error;
-        const id = new BigUint64Array(1);
+        const id = new BigInt64Array(1);
         if (C.evbus_last_obstacle(id) === OBSTACLE_TOO_SMALL || performance.now() >= deadline) throw error;
         return `obstacle ${id[0]}`;
       }

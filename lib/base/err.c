@@ -62,13 +62,13 @@ int evb_fail_errno(const char *what)
     return evb_fail(EVBUS_ESYS, "%s: %s", what, evb_errno_text(errno));
 }
 
-void evb_fail_by_obstacle(int kind, uint64_t id)
+void evb_fail_by_obstacle(int kind, int64_t id)
 {
     last.obstacle = kind;
     last.obstacle_id = id;
 }
 
-int evbus_last_obstacle(uint64_t *id)
+int evbus_last_obstacle(int64_t *id)
 {
     if (id)
         *id = last.obstacle_id;

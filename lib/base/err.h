@@ -8,7 +8,7 @@ int evb_fail(int code, const char *format, ...) __attribute__((format(printf, 2,
 int evb_fail_memory(void);            /* EVBUS_ENOMEM */
 int evb_fail_errno(const char *what); /* EVBUS_ESYS: "what: evb_errno_text(errno)" */
 /* After evb_fail(): the result of evbus_last_obstacle(). */
-void evb_fail_by_obstacle(int kind, uint64_t id);
+void evb_fail_by_obstacle(int kind, int64_t id);
 /* What an errno means, in English. Valid until this thread's next call. */
 const char *evb_errno_text(int number);
 const char *evb_error_word(int error); /* evbus_strerror() as one word, for metrics: "too_big" */
@@ -34,7 +34,7 @@ struct evb_failure {
     int missing; /* EVB_NO_* */
     char text[512];
     int obstacle; /* EVBUS_OBSTACLE_* */
-    uint64_t obstacle_id;
+    int64_t obstacle_id;
 };
 /* For a call that cannot fail, and whose parts can: the thread's last failure, to be put back. */
 struct evb_failure evb_failure_keep(void);

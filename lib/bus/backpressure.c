@@ -188,7 +188,7 @@ int evb_backpressure_wait(struct evbus *bus, struct evb_thread *thread,
     struct obstacle obstacle = {.backlog = backlog};
     int rc = wait_for_room(bus, thread, demand, may_wait, &obstacle);
     if (rc == EVBUS_EFULL)
-        evb_fail_by_obstacle(obstacle.kind, *backlog ? (uintptr_t)*backlog : (uintptr_t)bus);
+        evb_fail_by_obstacle(obstacle.kind, *backlog ? (intptr_t)*backlog : (intptr_t)bus);
     return rc;
 }
 

@@ -7,7 +7,7 @@ import ctypes
 import os
 import threading
 import time
-from ctypes import POINTER, c_char_p, c_int, c_int64, c_size_t, c_uint64, c_void_p
+from ctypes import POINTER, c_char_p, c_int, c_int64, c_size_t, c_void_p
 from enum import IntEnum
 from types import SimpleNamespace
 from typing import Any, Callable, ClassVar, Dict, List, NoReturn, Optional, Set, Tuple
@@ -199,7 +199,7 @@ UNCHECKED = ("evbus_last_code", "evbus_unsubscribe", "evbus_sub_stat", "evbus_ev
 FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_last_error": (c_char_p,),
     "evbus_last_code": (c_int,),
-    "evbus_last_obstacle": (c_int, POINTER(c_uint64)),
+    "evbus_last_obstacle": (c_int, POINTER(c_int64)),
     "evbus_string_free": (None, c_void_p),
     "evbus_pattern_matches": (c_int, String, String),
     "evbus_config_new": (ConfigHandle,),

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections import OrderedDict
-from ctypes import byref, c_uint64
+from ctypes import byref, c_int64
 from typing import Callable, Dict, Hashable, Iterator, Optional, TypeVar
 
 from ._lib import Code, Error, lib
@@ -34,7 +34,7 @@ class Wait:
 
     def obstacle(self, refusal: Error, *, blocks_thread: bool) -> int:
         """What the call that has just failed must wait for. Raises if it cannot wait."""
-        obstacle = c_uint64()
+        obstacle = c_int64()
         kind = lib.evbus_last_obstacle(byref(obstacle))
         if refusal.code != Code.EFULL or kind == TOO_SMALL or (kind == OWN_BACKLOG and blocks_thread):
             raise refusal

@@ -134,7 +134,7 @@ extern "C" {
     pub fn evbus_strerror(error: c_int) -> *const c_char;
     pub fn evbus_last_error() -> *const c_char;
     pub fn evbus_last_code() -> c_int;
-    pub fn evbus_last_obstacle(id: *mut u64) -> c_int;
+    pub fn evbus_last_obstacle(id: *mut i64) -> c_int;
     pub fn evbus_set_error(code: c_int, message: *const c_char) -> c_int;
     pub fn evbus_string_free(text: *mut c_char);
     pub fn evbus_pattern_matches(pattern: *const c_char, type_: *const c_char) -> c_int;
