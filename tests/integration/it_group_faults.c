@@ -523,6 +523,12 @@ END_TEST
 /* What is on its way to a bus that closes is nobody's try, and waits for nobody's death. */
 START_TEST(closes_under_load)
 {
+    /* The last member leaves its unstarted jobs pending, with no owner and no delivery. */
+    static const char count_held[] =
+        "local n = 0 "
+        "for _, job in ipairs(redis.call('XPENDING', KEYS[1], 'evbus', '-', '+', 10000)) do "
+        "  if job[2] ~= '(gone)' or job[4] ~= 0 then n = n + 1 end "
+        "end return n";
     atomic_int handled = 0;
     begin(NULL);
     for (int round = 0; round < 20; round++) {
@@ -533,9 +539,7 @@ START_TEST(closes_under_load)
         nap_us(round * 200);
         ck_assert_int_eq(evbus_close(worker, SOON), 0);
         bus_end(worker);
-        char *pending = server_text(server, "XPENDING " STREAM " evbus");
-        ck_assert_int_eq(atoll(pending), 0);
-        free(pending);
+        ck_assert_int_eq(server_command(server, "EVAL %s 1 %s", count_held, STREAM), 0);
     }
     end();
 }
