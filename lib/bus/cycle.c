@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
-/* A thread's first events are all sampled while they have a cause. The interval is prime, so that handlers that take turns
- * are sampled equally. */
+/* A thread's first events are all sampled while they have a cause. The interval is prime, so that
+ * handlers that take turns are sampled equally. */
 enum { FIRST_EVENTS = 1024, SAMPLE_EVERY = 61, UNCAUSED_EVERY = 23 };
 enum { RECENT_EVENTS = 20000 }; /* above this, all counts are halved */
 enum { SAMPLES_LEAST = 16 };    /* fewer can all fall on the first outputs of a bulk publisher */

@@ -2,9 +2,9 @@
  * shortage.h - decides what a shortage of room means for an input (event/event_input.h).
  *
  * The input is redelivered, unless its run had all the room that it can ever get while Redis was
- * accepting events: its own follow-ups filled the outbox, or it ran alone and filled an empty outbox
- * or backlog. An input that is short of room three times is given such a run. Any thread, with no
- * lock held unless noted. Lock: the subscription's.
+ * accepting events: its own follow-ups filled the outbox, or it ran alone and filled an empty
+ * outbox or backlog. An input that is short of room three times is given such a run. Any thread,
+ * with no lock held unless noted. Lock: the subscription's.
  */
 #ifndef EVB_SHORTAGE_H
 #define EVB_SHORTAGE_H
@@ -37,7 +37,8 @@ void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refu
 /* The run publishes an event, which may be a refused one again. */
 void evb_shortage_note_publish(struct evb_input *input, const evbus_event *event, int flags);
 
-/* Whether its follow-ups, and one more of `share`, would overflow the outbox in any other run too. */
+/* Whether its follow-ups, and one more of `share`, would overflow the outbox in any other run
+ * too. */
 bool evb_shortage_is_too_much(const struct evb_input *input, int64_t share);
 /* It will be redelivered for lack of room. */
 void evb_shortage_remember(const struct evb_input *input);
@@ -45,8 +46,8 @@ void evb_shortage_remember(const struct evb_input *input);
  * passing shortage, so the input must be redelivered without using an attempt. evb_input_await()
  * then reports it as unsafe. NULL is fine. */
 bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *result);
-/* The input is to be acknowledged, or the pull of a batch has ended. Output without which the handler
- * keeps succeeding is optional: its refusal excuses no failure. */
+/* The input is to be acknowledged, or the pull of a batch has ended. Output without which the
+ * handler keeps succeeding is optional: its refusal excuses no failure. */
 void evb_shortage_finish(const struct evb_input *input);
 
 /* Ends the pause if there is room, or to try another input. False: it goes on. Loop only. */
