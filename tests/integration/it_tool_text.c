@@ -111,8 +111,9 @@ START_TEST(binary_reply_is_escaped_only_on_a_terminal)
     struct program *program = RUN("request", "-W", "30s", "get");
     ck_assert_str_eq(program->out, "one\033[31m\ntwo");
     program_free(program);
-    snprintf(command, sizeof command, "%s -s %s request -W 30s get", program_built("evbus"),
-             server->socket);
+    /* After a second, standard error would show a progress line. */
+    snprintf(command, sizeof command, "%s -s %s request -W 30s get 2>/dev/null",
+             program_built("evbus"), server->socket);
     program = program_start_on_terminal(command);
     program_end(program);
     expect_harmless(program, "one\\x1b[31m\r\ntwo");
