@@ -541,7 +541,10 @@ static void leave_group(struct evb_group *group, struct evb_member *member)
     evb_member_give_back(member, 0);
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-        if (hold->member == member)
+        /* Its answer could follow a successor's joining, and the job would lose its place. */
+        if (hold->member == member && evb_hold_take_returned(hold))
+            evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
+        else if (hold->member == member)
             hold->member = NULL; /* its handler continues, and reports a result */
     }
     evb_list_remove(&member->node);

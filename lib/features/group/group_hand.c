@@ -271,6 +271,19 @@ bool evb_hold_take_back(struct evb_hold *hold, bool begun)
            (begun && end(hold, BEGUN, TAKEN_BACK, NULL, NULL));
 }
 
+static void ignore_answer(struct evb_hold *hold)
+{
+    (void)hold;
+}
+
+bool evb_hold_take_returned(struct evb_hold *hold)
+{
+    if (atomic_load(&hold->state) != RETURNED)
+        return false;
+    hold->answered = ignore_answer;
+    return true;
+}
+
 static bool is_taken_back(evbus_event *event, void *unused)
 {
     (void)unused;
