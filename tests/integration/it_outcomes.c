@@ -82,17 +82,20 @@ static void connect_late(void)
     connect_target();
 }
 
+static int64_t bytes_before;
+
 static void suspend(void)
 {
     connect_target();
     bus_publish(target, "first", NULL); /* loads the script */
     ck_assert_int_eq(evbus_flush(target, suite_patience(SOON)), 0);
     server_stop(far);
+    bytes_before = evbus_stat(target, "bytes_out");
 }
 
 static void break_connection(void)
 {
-    expect_stat(target, "bytes_out", (int64_t)2 * DATA, SOON);
+    expect_stat(target, "bytes_out", bytes_before + (int64_t)2 * DATA, SOON);
     server_kill(far);
 }
 
