@@ -55,12 +55,13 @@ SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_he
 	it_history_recovery it_history_gaps it_replay_last it_outbox_restore it_output_limit it_two_masters it_tls_rotate \
 	it_addresses it_diagnosis it_doctor it_slow it_hostile it_guest_exit it_guest_races it_tool_guest it_workers_end test_script_trim \
 	it_backlog test_script_cost test_replay_last it_failover it_group_backlog it_replay it_outbox it_later \
-	it_chain it_room it_sentinel it_claim_cluster it_discovery it_group_crash it_acl_restored
+	it_chain it_room it_sentinel it_claim_cluster it_discovery it_group_crash it_acl_restored \
+	it_group_start it_retries
 SWEEP_SCRIPTS := install troubleshooting recipes chaos_rules matrix_rules
 SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
 # `make check` runs one short case of these sweeps.
 SAMPLES := it_failover/what_the_replicas_lack it_outbox/drop_oldest_keeps_exactly_the_newest it_replay/from_a_position \
-	it_later/after_a_restart_of_all it_chain/unsent it_room/bulk
+	it_later/after_a_restart_of_all it_chain/unsent it_room/bulk it_group_start/redis_starts_last it_retries/redeploy
 programs_of = $(foreach name,$1,$(firstword $(subst /, ,$(name))))
 CHECKS = manual tutorial structure runner html_links config5 $(SAMPLES) $(SHORT_TESTS)
 SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}
