@@ -163,6 +163,20 @@ void evb_bus_warn(struct evbus *bus)
     }
 }
 
+/* Remembers the warning. Once the table is full, no warning is new. */
+static bool is_new_warning(struct evbus *bus, const char *text)
+{
+    uint64_t hash = evb_hash(text, strlen(text)) | 1;
+    for (size_t i = 0; i < EVB_COUNT(bus->warned_options); i++) {
+        uint64_t known = 0;
+        if (atomic_compare_exchange_strong(&bus->warned_options[i], &known, hash))
+            return true;
+        if (known == hash)
+            break;
+    }
+    return false;
+}
+
 int evb_bus_parse_options(const struct evbus *bus, const char *what, const char *text,
                           const struct evb_option *table)
 {
@@ -174,8 +188,7 @@ int evb_bus_parse_options(const struct evbus *bus, const char *what, const char 
         names[count] = table[count].name;
     if (rc != 0 || !bus || !evb_option_has_separator(text, names, count, why))
         return rc;
-    uint64_t bit = UINT64_C(1) << evb_hash(why, strlen(why)) % 64;
-    if (!(atomic_fetch_or((_Atomic uint64_t *)&bus->warned_options, bit) & bit))
+    if (is_new_warning((struct evbus *)bus, why))
         evb_log((struct evb_log *)&bus->log, EVBUS_LOG_WARNING, "%s %s", what, why);
     return 0;
 }

@@ -112,7 +112,7 @@ struct evbus {
     atomic_int posting;     /* threads that post without a hazard; the loop outlives them */
     atomic_bool exiting;    /* the process exits, and the time for closing is over */
     atomic_bool warned;     /* the log has what is amiss with the settings */
-    _Atomic uint64_t warned_options; /* a bit for each logged warning about options, by its hash */
+    _Atomic uint64_t warned_options[16]; /* the hashes of the logged warnings about options */
 
     /* atomic, of closing */
     atomic_uint admitted;               /* calls that were admitted since it began */

@@ -516,6 +516,22 @@ START_TEST(separators_in_options)
 }
 END_TEST
 
+START_TEST(distinct_warnings_do_not_hide_each_other)
+{
+    static const char *const names[] = {"size", "full", "limit", "scope", "echo"};
+    atomic_int calls = 0;
+    char options[100];
+    watch(bus_with(NULL));
+    for (int i = 0; i < 2 * 15; i++) {
+        snprintf(options, sizeof options, "deliver=workers key=attr:x%c%s=1", ",;&"[i % 3],
+                 names[i % 5]);
+        bus_subscribe(bus, "a", options, handle_count, &calls);
+    }
+    LOGGED(15, "part of the value");
+    bus_end(bus);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("warnings");
@@ -540,5 +556,6 @@ int main(int argc, char **argv)
     ADD(separators_in_settings);
     ADD(separators_in_single_settings);
     ADD(separators_in_options);
+    ADD(distinct_warnings_do_not_hide_each_other);
     return suite_run(suite, argc, argv);
 }
