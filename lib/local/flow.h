@@ -54,7 +54,8 @@ struct evb_pause {               /* zeroed: none has begun */
 
 struct evb_optional {     /* output without which the handler succeeds */
     const void *obstacle; /* only compared */
-    uint64_t types;       /* a bit for the hash of each */
+    uint32_t types[8];    /* their hashes */
+    size_t type_count;    /* if it exceeds the array, all types are optional */
     int credit;           /* successes less failures after its refusal */
 };
 

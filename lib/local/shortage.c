@@ -80,9 +80,12 @@ static bool waits_for_itself(struct evb_flow *flow)
 
 /* ---- optional output ---- */
 
-static uint64_t bit_of(uint32_t type)
+static bool has_type(const struct evb_optional *row, uint32_t type)
 {
-    return UINT64_C(1) << type % 64;
+    bool has = row->type_count > EVB_COUNT(row->types);
+    for (size_t i = 0; !has && i < row->type_count; i++)
+        has = row->types[i] == type;
+    return has;
 }
 
 /* The obstacle's row, or else the least proven one. Lock held. */
@@ -101,19 +104,21 @@ static bool is_optional(struct evb_flow *flow, const void *obstacle, uint32_t ty
 {
     pthread_mutex_lock(&flow->sub->lock);
     const struct evb_optional *row = optional_of(flow, obstacle);
-    bool is = row->obstacle == obstacle && row->credit >= CREDIT_LEAST && row->types & bit_of(type);
+    bool is = row->obstacle == obstacle && row->credit >= CREDIT_LEAST && has_type(row, type);
     pthread_mutex_unlock(&flow->sub->lock);
     return is;
 }
 
-/* True: that obstacle's output of these types is optional now. */
-static bool add_credit(struct evb_flow *flow, const void *obstacle, uint64_t types, int credit)
+/* Also adds `type` to the row, unless it is NULL. True: the row's types are optional now. */
+static bool add_credit(struct evb_flow *flow, const void *obstacle, const uint32_t *type,
+                       int credit)
 {
     pthread_mutex_lock(&flow->sub->lock);
     struct evb_optional *row = optional_of(flow, obstacle);
     if (row->obstacle != obstacle)
         *row = (struct evb_optional){.obstacle = obstacle};
-    row->types |= types;
+    if (type && !has_type(row, *type) && row->type_count++ < EVB_COUNT(row->types))
+        row->types[row->type_count - 1] = *type;
     if (row->credit + credit >= 0 && row->credit + credit <= CREDIT_MOST)
         row->credit += credit;
     bool is = row->credit >= CREDIT_LEAST;
@@ -345,7 +350,7 @@ bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *resu
     enum evb_flow_loss loss = (enum evb_flow_loss)atomic_load(&refused->run.loss);
     const void *ignored = atomic_load(&refused->run.ignored);
     if (loss == EVB_FLOW_NO_LOSS && ignored && !batch)
-        add_credit(flow_of(input), ignored, 0, -1);
+        add_credit(flow_of(input), ignored, NULL, -1);
     if (loss == EVB_FLOW_NO_LOSS || result->permanent)
         return false;
     bool passes = loss == EVB_FLOW_OUTBOX_FULL || loss == EVB_FLOW_BACKLOG_FULL;
@@ -371,9 +376,9 @@ void evb_shortage_finish(const struct evb_input *input)
     if (failures >= run->inputs)
         return;
     if (ignored)
-        add_credit(flow, ignored, 0, 1);
+        add_credit(flow, ignored, NULL, 1);
     if (obstacle && failures < atomic_load(&run->refusals) &&
-        add_credit(flow, obstacle, bit_of(atomic_load(&run->type)), 1))
+        add_credit(flow, obstacle, &(uint32_t){atomic_load(&run->type)}, 1))
         set_obstacle(flow, (struct evb_obstacle){0}); /* which ends a pause */
     atomic_store(&flow->timeouts, 0);
     atomic_store(&flow->is_stuck, false);
