@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "config/config.h"
 #include "harness/check.h"
+#include "harness/until.h"
 #include <jansson.h>
 #include <stdarg.h>
 #include <stdatomic.h>
@@ -158,6 +159,24 @@ int handle_count(evbus_sub *sub, evbus_event *event, void *user)
     (void)event;
     atomic_fetch_add((atomic_int *)user, 1);
     return 0;
+}
+
+int handle_hold(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event;
+    atomic_store((atomic_int *)user, 1);
+    while (atomic_load((atomic_int *)user))
+        nap_us(1000);
+    return 0;
+}
+
+void bus_hold_loop(evbus *bus, atomic_int *is_held)
+{
+    evbus_event *event = evbus_event_new("hold");
+    bus_subscribe(bus, "hold", "scope=local deliver=loop limit=1", handle_hold, is_held);
+    ck_assert_int_gt(evbus_publish_event(bus, event, EVBUS_LOCAL_ONLY), 0);
+    evbus_event_unref(event);
+    expect_count(is_held, 1, 30000);
 }
 
 void expect_accounts(evbus *bus)

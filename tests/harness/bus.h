@@ -7,6 +7,7 @@
 #define HARNESS_BUS_H
 #include "harness/server.h"
 #include <evbus.h>
+#include <stdatomic.h>
 
 /* New settings in which redis.connect.timeout, redis.ping.timeout, request.timeout and
  * close.timeout are 30 seconds. All buses of this file start from them; a test of one of these
@@ -28,5 +29,9 @@ void bus_end(evbus *bus); /* evbus_free(), and gives its subscriptions back */
 /* published_redis = acked + failed + unknown + evicted + expired + waiting; at a quiet moment */
 void expect_accounts(evbus *bus);
 int handle_count(evbus_sub *sub, evbus_event *event, void *user); /* user: atomic_int */
+/* Sets the atomic_int `user`, and blocks until the test clears it. */
+int handle_hold(evbus_sub *sub, evbus_event *event, void *user);
+/* Returns once handle_hold() blocks the bus's loop. */
+void bus_hold_loop(evbus *bus, atomic_int *is_held);
 
 #endif

@@ -636,6 +636,26 @@ START_TEST(trimming_before_the_first_connection_is_a_gap)
 }
 END_TEST
 
+/* Events since the subscribe call are owed to the group, even with from=all. */
+START_TEST(trimming_before_the_join_is_a_gap)
+{
+    char position[64];
+    atomic_int is_held = 0;
+    begin(_i);
+    bus_hold_loop(worker, &is_held);
+    subscribe(worker, "from=all");
+    nap_us(300000); /* more than the error of the clock's estimate */
+    publish(30);
+    last_position(position);
+    publish(30);
+    trim_up_to(position);
+    atomic_store(&is_held, 0);
+    expect_all_but(30);
+    expect_one_gap();
+    end();
+}
+END_TEST
+
 START_TEST(trimming_during_the_copy_is_a_gap)
 {
     char position[64];
@@ -708,6 +728,7 @@ int main(int argc, char **argv)
     add(suite, "uncopied_age", the_age_includes_uncopied_events, PLAIN_KINDS);
     add(suite, "trimmed_start", a_trimmed_start_is_a_gap, 2 * PLAIN_KINDS);
     add(suite, "trimmed_early", trimming_before_the_first_connection_is_a_gap, PLAIN_KINDS);
+    add(suite, "trimmed_before_joining", trimming_before_the_join_is_a_gap, PLAIN_KINDS);
     add(suite, "trimmed_meanwhile", trimming_during_the_copy_is_a_gap, PLAIN_KINDS);
     add(suite, "in_a_cluster", in_a_cluster, PLAIN_KINDS);
     return suite_run(suite, argc, argv);

@@ -168,8 +168,9 @@ class Trial:
         ticks = source.ticks + 1  # The next tick may have counted the outbox before the wave.
         self.require("the first wave to be stored",
                      lambda: source.status or (source.ticks > ticks and source.connections and not source.outbox))
-        self.start(*self.workers)
-        self.await_subscriptions(*self.workers)
+        for role in reversed(self.workers):  # A stage's output may be larger than the history.
+            self.start(role)
+            self.await_subscriptions(role)
 
     def interrupt(self) -> None:
         """Strikes while the first wave is being handled, and sends the second one meanwhile."""

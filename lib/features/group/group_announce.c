@@ -156,7 +156,8 @@ static void watch_drops(struct evb_group *group, struct evb_position delivered)
 struct start {
     const struct evb_member *member; /* NULL: all have joined before, and there is no start */
     struct evb_position at;
-    bool is_past; /* it precedes the subscription */
+    struct evb_position subscribed;
+    bool is_past; /* `at` precedes `subscribed` */
 };
 
 static struct start start_of_member(const struct evb_member *member)
@@ -170,7 +171,7 @@ static struct start start_of_member(const struct evb_member *member)
         evb_position_compare(member->acked.at, now) > 0)
         now = member->acked.at;
     bool is_past = member->from.kind != EVB_MOMENT_NOW && evb_position_compare(asked, now) < 0;
-    return (struct start){member, is_past ? asked : now, is_past};
+    return (struct start){member, is_past ? asked : now, now, is_past};
 }
 
 /* The earliest among the members that have not joined yet. */
@@ -261,14 +262,16 @@ void evb_group_backfill_if_idle(struct evb_group *group)
 static void add_history(const struct evb_group *group, struct evb_args *args)
 {
     char *const *keys = group->all->wire.stream->keys;
-    char at[EVB_POSITION_TEXT] = "";
+    char at[EVB_POSITION_TEXT] = "", subscribed[EVB_POSITION_TEXT] = "";
     struct start start = start_of(group);
     if (start.member)
         evb_position_write(start.at, at);
+    if (start.is_past)
+        evb_position_write(start.subscribed, subscribed);
     if (!group->feed)
         EVB_WORDS(&args->keys, keys[EVB_KEY_STATE]);
     EVB_WORDS(&args->keys, keys[EVB_KEY_STREAM]);
-    EVB_WORDS(&args->values, group->name.epoch, at, start.is_past ? "1" : "0");
+    EVB_WORDS(&args->values, group->name.epoch, at, subscribed);
     if (group->feed)
         EVB_WORDS(&args->values, group->all->part->prefix, group->feed->option);
 }

@@ -7,7 +7,8 @@
 --        the member's own stream (ms), the member's name, the newest entry that it knows of or "" (no
 --        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call. If it has a history:
 --        the epoch of the one in which it last saw the group or "", the position after which a new group starts
---        or "", 1 if that precedes the subscription, and for a pattern group the channel prefix and its key option
+--        or "", the position of the subscribe call if it is later or "", and for a pattern group the channel prefix and
+--        its key option
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
 --        pending, age (figures.lua), 1: the group is paused, the result of continue_backfill(), the time of the
@@ -92,7 +93,7 @@ local existed, copied, gap = register(), 0, nil
 local created = redis.pcall('XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM')
 if created.err and not string.find(created.err, 'BUSYGROUP') then return created end
 if is_copying or has_history and not existed then
-  local is_paced, prefix, key_option = ARGV[12] == '1', ARGV[13], ARGV[14]
+  local subscribed, prefix, key_option = ARGV[12] ~= '' and ARGV[12], ARGV[13], ARGV[14]
   --@include group/includes/backfill.lua
   if not existed and not created.err then begin_backfill() end
   copied = continue_backfill()

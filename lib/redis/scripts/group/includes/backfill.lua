@@ -13,8 +13,8 @@
 -- continue_backfill(): copies as many as the budget and the pace allow. Returns one of the four results below.
 -- gap: the two times between which the history lacks events that were to be copied, or nil.
 --
---@reads KEYS, channel, consumers, figures, has_group, is_full, is_paced, key_option, known_epoch, last_delivered
---@reads limit, line, missed, name, now, prefix, registry, start, stream, whole
+--@reads KEYS, channel, consumers, figures, has_group, is_full, key_option, known_epoch, last_delivered
+--@reads limit, line, missed, name, now, prefix, registry, start, stream, subscribed, whole
 --@assigns gap
 
 --@include includes/budget.lua
@@ -58,7 +58,6 @@ local function unlist()
     local other, _, other_prefix, pattern = listed_groups(row)()
     if other ~= name or other_prefix .. pattern ~= channel then kept = kept .. row end
   end
-  if kept == list then return end
   if kept == '' then return redis.call('HDEL', registry, '(patterns)') end
   redis.call('HSET', registry, '(patterns)', kept)
 end
@@ -67,7 +66,8 @@ local function begin_backfill()
   local is_refill = known_epoch and epoch ~= known_epoch
   if not last or not (is_refill or start) or group and redis.call('HGET', group.state, 'at') then return end
   local from = is_refill and '0-0' or locate(start)
-  local pace = is_paced and not is_refill and ' paced' or ''
+  local pace = subscribed and not is_refill and ' paced' or ''
+  if pace ~= '' and start == '0-0' then locate(subscribed) end -- from=all has a gap only from the subscribe call on
   if group then redis.call('HSET', group.state, 'at', from) end
   if from == last or group and pace == '' then return end
   redis.call('HSET', registry, missed, from .. ' ' .. last .. pace)
