@@ -177,6 +177,37 @@ START_TEST(trimmed)
 }
 END_TEST
 
+/* The subscription starts at a time, and the history is trimmed just before its first read.
+ * Removing only events from before the subscribe call is no loss. */
+START_TEST(trimmed_before_the_first_read)
+{
+    bool loses = _i % 2, leads = _i / 2;
+    atomic_int calls = 0, is_held = 0;
+    open_both(NULL, "redis.ping.interval", "1m");
+    publish(10);
+    listener_expect(&ear, 0, 10);
+    nap_us(300000); /* more than the error of the clock's estimate */
+    if (leads) {
+        bus_subscribe(ear.bus, "evbus.leader", "deliver=inline limit=1", handle_hold, &is_held);
+        bus_subscribe(ear.bus, "t.*", "leader=l", handle_count, &calls);
+        expect_count(&is_held, 1, SOON);
+    } else {
+        bus_hold_loop(ear.bus, &is_held);
+        bus_subscribe(ear.bus, "t.*", "from=1h", handle_count, &calls);
+    }
+    nap_us(300000);
+    publish_lost(30);
+    command(loses ? "XTRIM evbus:history:{0} MAXLEN 20" : "XTRIM evbus:history:{0} MAXLEN 31");
+    atomic_store(&is_held, 0);
+    expect_count(&calls, loses ? 20 : 30, SOON);
+    if (loses)
+        listener_expect_gap(&ear, "trimmed", lost_us, lost_us);
+    else
+        listener_expect_no_gap(&ear);
+    close_both();
+}
+END_TEST
+
 /* The stream alone is deleted; `after` it was made anew. */
 START_TEST(evicted)
 {
@@ -467,6 +498,7 @@ int main(int argc, char **argv)
     suite_add(suite, "refused", refused, 40);
     add_loop(suite, "dropped_while_it_reads", dropped_while_it_reads, 2);
     if (!getenv("EVB_TEST_COALESCE")) { /* they take away entries that have one event each */
+        add_loop(suite, "trimmed_before_the_first_read", trimmed_before_the_first_read, 4);
         add_loop(suite, "begins_at_the_last_proof", begins_at_the_last_proof, 3);
         suite_add(suite, "begins_with_the_history", begins_with_the_history, 40);
         suite_add(suite, "hole_in_the_middle", hole_in_the_middle, 40);

@@ -181,7 +181,7 @@ static bool recall(struct evb_progress *progress, struct pending *event)
     return true;
 }
 
-/* Whether whoever reads on from the checkpoint gets the event again, even if it is handled now. */
+/* Whether a reader that resumes at the checkpoint gets the event again, even if it is handled. */
 static bool will_be_reread(const struct evb_progress *progress, const struct pending *event)
 {
     return event && event->is_ahead && evb_position_compare(event->at, event->stated) == 0 &&

@@ -14,6 +14,7 @@
 #include "features/dropped/drop_gap.h"
 #include "features/replay/replay_final.h"
 #include "features/replay/replay_resumable.h"
+#include "features/replay/start.h"
 #include "local/follow_up.h"
 #include <stdlib.h>
 #include <string.h>
@@ -379,6 +380,18 @@ static void watch_drops(struct evb_replay *replay, bool resumes)
     evb_free(name);
 }
 
+/* The time from which missing events are a gap. A start in the past asks only for what the history
+ * still has, unless it continues an earlier subscription. */
+static uint64_t owed_since_ms(const struct evb_replay *replay, bool resumes)
+{
+    uint64_t start_ms = replay->progress.cursor.at.ms;
+    struct evb_position created =
+        evb_start_position(&(struct evb_moment){.kind = EVB_MOMENT_NOW}, replay->sub->created_ms,
+                           evb_replay_recovery(replay));
+    resumes = resumes || (replay->bookmark && replay->from.kind == EVB_MOMENT_POSITION);
+    return resumes || start_ms > created.ms ? start_ms : created.ms;
+}
+
 static void seek(struct evb_replay *replay)
 {
     static const char evicted[] = "Redis has evicted the checkpoint, so the subscription starts as "
@@ -394,8 +407,7 @@ static void seek(struct evb_replay *replay)
     replay->evicted = false;
     if (replay->bookmark && asked)
         evb_resumable_check_start(replay);
-    if (progress->checkpoints && (!asked || replay->from.kind == EVB_MOMENT_NOW))
-        evb_replay_check_time(replay);
+    replay->reader.owed_ms = owed_since_ms(replay, progress->checkpoints && !asked);
     if (replay->planned && !replay->has_sought && (progress->checkpoints || !replay->latest))
         watch_drops(replay, !asked || replay->from.kind == EVB_MOMENT_POSITION);
     replay->has_sought = true;

@@ -74,8 +74,6 @@ void evb_resumable_check_start(struct evb_replay *replay)
         evb_progress_start(&replay->progress, &(struct evb_checkpoint){{0, 0}, epoch});
     else if (at.ms < start.ms && replay->from.kind == EVB_MOMENT_POSITION)
         evb_replay_report_unread(replay, EVB_LOSS_FLUSHED, NULL, (int64_t)start.ms);
-    else if (replay->from.kind == EVB_MOMENT_POSITION || replay->from.kind == EVB_MOMENT_NOW)
-        evb_replay_check_time(replay);
 }
 
 /* The positions are reported once all partitions are live. */

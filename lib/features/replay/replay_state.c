@@ -81,13 +81,3 @@ void evb_replay_report_unread(struct evb_replay *replay, enum evb_loss cause, co
                                     : (int64_t)evb_replay_start_position(replay).ms;
     evb_replay_report_gap(replay, (struct evb_gap){cause, why, from_ms, to_ms, -1, NULL});
 }
-
-void evb_replay_check_time(struct evb_replay *replay)
-{
-    const struct evb_cursor *cursor = &replay->progress.cursor;
-    const struct evb_stream_facts *facts = evb_replay_facts(replay);
-    enum evb_loss loss = cursor->exact ? EVB_LOSS_NONE : evb_loss_since(cursor->at, facts);
-    if (loss != EVB_LOSS_NONE)
-        evb_replay_report_unread(replay, loss, NULL,
-                                 facts->length > 0 ? (int64_t)facts->first.ms : 0);
-}

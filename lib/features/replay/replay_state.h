@@ -99,8 +99,5 @@ void evb_replay_report_lost(struct evb_replay *replay, const struct evb_lost *lo
 /* Reports a gap from the read position until `to_ms` (0: now). `why` NULL: the standard text. */
 void evb_replay_report_unread(struct evb_replay *replay, enum evb_loss cause, const char *why,
                               int64_t to_ms);
-/* Reports a loss after a position that is only a time. The reader finds losses by counting entries,
- * which such a position does not allow. */
-void evb_replay_check_time(struct evb_replay *replay);
 
 #endif

@@ -427,6 +427,7 @@ static void read_since(struct evb_reader *reader, enum evb_loss loss, const char
     evb_cursor_set_time(reader->cursor, text, (int64_t)since_ms);
     seek(reader);
     reader->exact = is_whole; /* then entry 1 must follow */
+    reader->owed_ms = 0;
     evb_reader_go(reader);
 }
 
@@ -458,6 +459,31 @@ static bool may_have_forked(const struct evb_reader *reader, struct evb_position
            stream->facts.server_ms - at_ms < stream->set.ttl_ms;
 }
 
+/* The reader is at a time, so it cannot count entries. The history lacks events since `owed_ms` if
+ * it begins with `next`, unless the entry before that one is known to be older. */
+static bool lacks_owed_events(const struct evb_reader *reader, const struct evb_reply *page,
+                              struct evb_position next)
+{
+    const struct evb_stream_facts *facts = &reader->stream->facts;
+    struct evb_position before = facts->last.n == next.n - 1 ? facts->last : facts->gone;
+    return reader->owed_ms && next.n > 1 && page->item[3]->integer >= 0 &&
+           next.ms >= reader->owed_ms && (before.n != next.n - 1 || before.ms >= reader->owed_ms);
+}
+
+/* Reports a loss between the reader's time and `next`. False: a hook stopped the reader. */
+static bool check_time(struct evb_reader *reader, const struct evb_reply *page,
+                       struct evb_position next)
+{
+    if (!lacks_owed_events(reader, page, next))
+        return true;
+    bool is_evicted = (uint64_t)page->item[3]->integer >= next.n - 1;
+    int64_t from_ms = evb_cursor_time(reader->cursor, (struct evb_position){reader->owed_ms, 0});
+    reader->exact = true; /* it is reported once */
+    return tell_lost(reader, &(struct evb_lost){is_evicted ? EVB_LOSS_EVICTED : EVB_LOSS_TRIMMED,
+                                                page->item[1]->text, from_ms, (int64_t)next.ms, -1,
+                                                reader->cursor->at, false});
+}
+
 /* Reports a loss if entries are missing before `next`. A count that goes back within a stream is no
  * loss: Redis was killed during a call, and ran a part of the call later. False: a hook stopped the
  * reader. */
@@ -465,14 +491,17 @@ static bool check_next(struct evb_reader *reader, const struct evb_reply *page,
                        struct evb_position next)
 {
     struct evb_lost lost = {.epoch = page->item[1]->text, .resume = reader->cursor->at};
-    if (reader->exact && next.n == reader->at.n + 1 && may_have_forked(reader, next)) {
+    int64_t begun = page->item[3]->integer;
+    if (!reader->exact)
+        return check_time(reader, page, next);
+    if (next.n == reader->at.n + 1 && may_have_forked(reader, next)) {
         reader->exact = false; /* it is reported once */
+        reader->owed_ms = 0;
         next.n = reader->at.n;
-    } else if (!reader->exact || next.n == reader->at.n + 1 ||
-               (reader->inside && next.n <= reader->at.n)) {
+    } else if (next.n == reader->at.n + 1 || (reader->inside && next.n <= reader->at.n)) {
         return true;
     }
-    lost.loss = evb_loss_between(reader->at, next, (uint64_t)page->item[3]->integer, &lost.count);
+    lost.loss = evb_loss_between(reader->at, next, begun > 0 ? (uint64_t)begun : 0, &lost.count);
     lost.from_ms = lost_since(reader, lost.loss, reader->at);
     lost.to_ms = lost.loss == EVB_LOSS_TRIMMED ? (int64_t)next.ms : 0;
     if (lost.to_ms && lost.to_ms < lost.from_ms) /* the last proof came from another master */

@@ -89,6 +89,8 @@ struct evb_reader {
     struct evb_position at; /* up to here all was handed out */
     bool exact;             /* the next entry is the next number; else `at` is only a time */
     bool inside;            /* `at` was read on the connection `link`: what follows is next */
+    uint64_t owed_ms;       /* set by the owner: while `at` is a time, events that are missing since
+                               this one are a loss; 0: none are */
     unsigned link;
     bool running;       /* from start to live, failed or stop */
     bool asked;         /* a page is under way */

@@ -210,6 +210,7 @@ static void start(struct evb_recovery *recovery)
 {
     recovery->entries = 0;
     recovery->started_ms = evb_clock_mono_ms();
+    recovery->reader.owed_ms = recovery->cursor.at.ms;
     evb_reader_start(&recovery->reader);
 }
 
@@ -243,18 +244,6 @@ void evb_recovery_place(struct evb_recovery *recovery, int64_t since_ms)
     }
 }
 
-static void read_missed(struct evb_recovery *recovery)
-{
-    const struct evb_stream_facts *facts = &recovery->stream->facts;
-    const struct evb_cursor *cursor = &recovery->cursor;
-    enum evb_loss loss = cursor->exact ? EVB_LOSS_NONE : evb_loss_since(cursor->at, facts);
-    if (loss != EVB_LOSS_NONE)
-        tell_gap(recovery, loss, evb_loss_words(loss), evb_cursor_time(cursor, cursor->at),
-                 facts->length > 0 ? (int64_t)facts->first.ms : evb_recovery_gap_end_ms(recovery),
-                 -1);
-    start(recovery);
-}
-
 void evb_recovery_ready(struct evb_recovery *recovery, bool needed)
 {
     recovery->waiting = false;
@@ -262,7 +251,7 @@ void evb_recovery_ready(struct evb_recovery *recovery, bool needed)
     if ((!needed && !recovery->had_backlog) || missed_nothing(recovery))
         pass(recovery);
     else
-        read_missed(recovery);
+        start(recovery);
     hear_early(recovery); /* it came on this connection, perhaps after the barrier */
 }
 

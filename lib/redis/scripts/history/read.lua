@@ -8,7 +8,8 @@
 --        that are left out then count as entries too, so the caller knows where the page ends before it arrives. If
 --        the event cannot be found cheaply, the page is empty.
 -- reply  {"more" or "end", epoch, last position, entries before this stream was made (only if the first entry is not
---        the next), position, channel, envelope, position, ...}
+--        the next; -1 if the start is only a time and an older entry is still stored), position, channel,
+--        envelope, position, ...}
 --        Reading back: {"more" or "end", "", the oldest position left out or "0-0", 0, ...}
 --        Reading forward, only the filter's patterns apply. Consecutive events that it leaves out share one row, so
 --        that the caller still notices a gap: last position, "", first position. If the position to begin with is
@@ -166,5 +167,8 @@ end
 if back and read_enclosing_bundle() or read_pages() then reply[1] = 'more' end
 if has_withheld then reply[1] = 'large' end
 local next_number = reply[5] and number_of(reply[reply[6] == '' and 7 or 5]) or total + 1
-if not back and next_number ~= before + 1 then reply[4] = select(3, oldest(total, read_only)) end
+if not back and next_number ~= before + 1 then
+  local top, _, begun = oldest(total, read_only)
+  reply[4] = before == 0 and top ~= '' and number_of(top) < next_number and -1 or begun
+end
 return reply
