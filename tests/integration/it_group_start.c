@@ -644,7 +644,6 @@ START_TEST(trimming_before_the_join_is_a_gap)
     begin(_i);
     bus_hold_loop(worker, &is_held);
     subscribe(worker, "from=all");
-    nap_us(300000); /* more than the error of the clock's estimate */
     publish(30);
     last_position(position);
     publish(30);

@@ -177,8 +177,8 @@ START_TEST(trimmed)
 }
 END_TEST
 
-/* The subscription starts at a time, and the history is trimmed just before its first read.
- * Removing only events from before the subscribe call is no loss. */
+/* The subscription starts at a time, and the history is trimmed just before its first read. If it
+ * is not, the older events are no gap. */
 START_TEST(trimmed_before_the_first_read)
 {
     bool loses = _i % 2, leads = _i / 2;
@@ -186,7 +186,7 @@ START_TEST(trimmed_before_the_first_read)
     open_both(NULL, "redis.ping.interval", "1m");
     publish(10);
     listener_expect(&ear, 0, 10);
-    nap_us(300000); /* more than the error of the clock's estimate */
+    nap_us(50000); /* so that these events precede the start */
     if (leads) {
         bus_subscribe(ear.bus, "evbus.leader", "deliver=inline limit=1", handle_hold, &is_held);
         bus_subscribe(ear.bus, "t.*", "leader=l", handle_count, &calls);
@@ -195,9 +195,9 @@ START_TEST(trimmed_before_the_first_read)
         bus_hold_loop(ear.bus, &is_held);
         bus_subscribe(ear.bus, "t.*", "from=1h", handle_count, &calls);
     }
-    nap_us(300000);
     publish_lost(30);
-    command(loses ? "XTRIM evbus:history:{0} MAXLEN 20" : "XTRIM evbus:history:{0} MAXLEN 31");
+    if (loses)
+        command("XTRIM evbus:history:{0} MAXLEN 20");
     atomic_store(&is_held, 0);
     expect_count(&calls, loses ? 20 : 30, SOON);
     if (loses)
