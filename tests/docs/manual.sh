@@ -258,7 +258,7 @@ try() { # try PAGE: what is wrong with its programs, to FOLDER/wrong
             "${compile[@]}" -std=c11 -pthread -Wall -Wextra -Werror -Iinclude -o "$program/program" \
                 "$program/1.c" "${link[@]}" || continue
             case $1 in
-            *.md) run_with_redis "$program" 2 ;;
+            *.md) ;; # recipes.sh supplies their input
             *)
                 run "$program" 2
                 [ ! -e "$program/3" ] || run_with_redis "$program" 3

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The programs of evbus_recipes(7), without their demo lines, start before Redis, and two keep their promises across
+# The programs of evbus_recipes(7) start before Redis and print what the page says, and two keep their promises across
 # kill -9. B is the build folder; CC, CPPFLAGS, CFLAGS and LDFLAGS are those of the library.
 set -u
 B=${B:-build}
@@ -21,10 +21,12 @@ within() { # within COMMAND...: 30 s
     done
 }
 
+section() { awk -v heading="## $1" '/^## / { on = index($0, heading) == 1 } on' man/evbus_recipes.7.md; }
+
 build() { # build NAME HEADING SED_SCRIPT [OPTION...]
     local packages
     packages="$(sed -n 's/^PKGS := //p' Makefile) sqlite3"
-    fenced <(sed -n "/^## $2/,/^It prints/p" man/evbus_recipes.7.md) c | sed "/\/\* demo/d; $3" >"$work/$1.c"
+    fenced <(section "$2") c | sed "$3" >"$work/$1.c"
     # shellcheck disable=SC2046,SC2086
     ${CC:-cc} ${CPPFLAGS-} ${CFLAGS-} -pthread -Wall -Wextra -Werror -Iinclude "${@:4}" -o "$work/$1" "$work/$1.c" \
         "$B/libevbus.a" ${LDFLAGS-} $(pkg-config --cflags --libs $packages)
@@ -43,13 +45,30 @@ declare -A headings=([worker]='A worker' [responder]=Load-balanced [loop]='A for
 read -r first_port second_port < <(free_ports 2)
 impatient="s/\\(evbus_sub_wait\\|evbus_wait_connected\\)(\\([a-z]*\\), [0-9]*)/\\1(\\2, 0)/
     s/evbus_close(bus, 10000)/evbus_close(bus, 40000)/; s/9460 + slot/slot ? $first_port : $second_port/"
+line_buffered='/^int main/,/^{/ s/^{$/{ setvbuf(stdout, NULL, _IOLBF, 0);/'
 
 start_early() { # start_early NAME COMMAND...
-    EVBUS_LOG_STDERR=yes EVBUS_RECONNECT_BACKOFF_MAX=200ms "${@:2}" >"$work/$1.out" 2>&1 &
+    EVBUS_LOG_STDERR=yes EVBUS_RECONNECT_BACKOFF_MAX=200ms EVBUS_GROUP_RETRY_DELAY=10ms \
+        "${@:2}" >"$work/$1.out" 2>&1 &
     early_pids[$1]=$!
 }
 
 has_line() { grep -e "$2" "$work/$1.out" || ! cat "$work/$1.out"; } # has_line NAME PATTERN
+
+supply_input() { # supply_input NAME: the commands after its program
+    (
+        # shellcheck disable=SC2317
+        evbus() { "$B/evbus" "$@" --timeout 40s; }
+        eval "$(fenced <(section "${headings[$1]}") sh)"
+    )
+}
+
+printed() { # printed NAME [SED_SCRIPT]: the lines that the page shows; ... is any text
+    local line
+    while read -r line; do
+        has_line "$1" "^${line//.../.*}\$" || return
+    done < <(fenced <(section "${headings[$1]}") text | sed "${2-}")
+}
 
 has_group() { "$B/evbus" groups --json | grep -F "\"$1\""; }
 
@@ -120,8 +139,8 @@ each_accepted_period_once() {
 all_handled() { ! grep -vxFf <(cut -d ' ' -f 4 "$work/reports") <<<"$1"; } # all_handled PERIODS
 
 for name in "${!headings[@]}"; do
-    check "$name compiles" build "$name" "${headings[$name]}" "$impatient" -Wno-unused
-    start_early "$name" "$work/$name" "$work/early.db" tea
+    check "$name compiles" build "$name" "${headings[$name]}" "$impatient; $line_buffered" -std=c11
+    start_early "$name" "$work/$name" "$work/early.db" tea rice
 done
 start_early work_queue "$B/work_queue" work
 for name in "${!early_pids[@]}"; do
@@ -135,14 +154,17 @@ for group in invoices prices resize letters reports workers; do
     check "the group $group is created when Redis starts" within has_group $group
 done
 check 'the prefork workers publish' within has_events worker.started 2
-check 'the relay publishes' within has_line relay 'relayed 1 events'
-check 'the first recurring event is handled' within has_line schedule 'report for period'
+for name in "${!headings[@]}"; do
+    check "$name gets its input" supply_input "$name"
+    check "$name handles it" within printed "$name" '/^closed$/d'
+done
 check 'work_queue is ready' within has_line work_queue '^ready'
 for name in "${!early_pids[@]}"; do
     [ "$name" = relay ] || kill "${early_pids[$name]}"
     wait "${early_pids[$name]}"
     check "$name exits with status 0" test $? = 0
 done
+check 'loop prints that it has closed' printed loop
 
 check 'the outbox compiles' build orders 'A transactional outbox' '' -include "$work/steps.h"
 check 'it is killed at every step' kill_at_every_step orders

@@ -201,7 +201,9 @@ tests_a_service() { # with what is installed, and the flags that pkg-config has 
 # The manual's worker, with a job that always fails.
 worker_in_memory() { # worker_in_memory LINK_OPTION...
     fenced <(sed -n '/^## A worker with retries/,/^It prints/p' man/evbus_recipes.7.md) c |
-        sed 's/evbus_event_attempt(job) == 1/job/; s/sigwait(&stop, &number);/number = print_dead(bus); (void)number;/' >"$tmp/worker.c" &&
+        sed 's/if (order == NULL)/if (printf("attempt %d\\n", evbus_event_attempt(job)))/
+            s/sigwait(&stop, &number);/evbus_publish(bus, "order.paid", NULL); number = print_dead(bus); (void)number;/' \
+            >"$tmp/worker.c" &&
         $CC -pthread -I"$prefix/include" -include tests/packaging/install/dead.h "$tmp/worker.c" "$@" -o "$tmp/worker" || return
     EVBUS_REDIS_URL=memory:// LD_LIBRARY_PATH=$prefix/lib timeout 100 "$tmp/worker" >"$tmp/worker.out" 2>&1
     cat "$tmp/worker.out"
