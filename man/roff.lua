@@ -53,7 +53,7 @@ local function link(element)
         if text == name .. "(" .. section .. ")" then
             return page
         end
-        return (element.content .. { pandoc.Space(), pandoc.Str("in"), pandoc.Space() }) .. page
+        return element.content .. { pandoc.Space(), pandoc.Str("("), page[1], page[2], pandoc.Str(")") }
     elseif target:match("^#") then
         return pandoc.Emph(element.content)
     elseif target:match("^https?:") and text ~= target then
