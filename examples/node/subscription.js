@@ -5,6 +5,7 @@ const { AsyncResource } = require('node:async_hooks');
 const { performance } = require('node:perf_hooks');
 const { setImmediate } = require('node:timers/promises');
 const { Deliveries } = require('./delivery.js');
+const { fromEnvelope } = require('./envelope.js');
 const { readEvents, toReason } = require('./event.js');
 const { forgetSubscription, handleInput, trigger } = require('./inputs.js');
 const { WARNING } = require('./log.js');
@@ -38,6 +39,11 @@ const { watch } = require('./testing.js');
 const PORTION = 10;
 
 const counters = ['delivered', 'failed', 'dropped', 'queued', 'peak', 'polled', 'leading', 'lag_ms'];
+
+/** The library's Unix time in milliseconds, which a TestStore advances. Parsing an envelope generates it. */
+function now() {
+  return stores.size > 0 ? fromEnvelope('{"type":"clock"}').time.getTime() : Date.now();
+}
 
 /** @implements {Api} */
 class Subscription {
@@ -271,7 +277,7 @@ class Subscription {
    * @param {Delivery} delivery
    */
   #dropIfExpired({ deadline }, delivery) {
-    if (deadline === null || deadline >= Date.now()) return false;
+    if (deadline === null || deadline >= now()) return false;
     if (this.#host.isClosing) this.#deliveries.finish(delivery);
     else this.#deliveries.revoke(delivery);
     return true;

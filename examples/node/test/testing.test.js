@@ -99,6 +99,18 @@ test('advance() aborts a blocked handler at its timeout', async (t) => {
   assert.deepEqual(seen, [1, 2]);
 });
 
+test('a request expires behind another one after advance()', async (t) => {
+  const { store, bus, seen } = open(t);
+  await store.advance(3_600_000);
+  bus.respond('ask', ({ data }) => (seen.push(data), data === 'first' && expired));
+  const first = bus.request('ask', 'first', { timeout: 30_000 });
+  const second = assert.rejects(bus.request('ask', 'second', { timeout: 100 }), { code: 'EVBUS_ETIMEDOUT' });
+  const expired = second.then(() => setTimeout(5));
+  await first;
+  await store.idle();
+  assert.deepEqual(seen, ['first']);
+});
+
 test('clear() ends the advance() of a test that has timed out', async (t) => {
   const { store, bus } = open(t);
   bus.on('task', () => {}, { poll: 1000, when: 'always' });

@@ -11,6 +11,7 @@ from typing import Iterator, List, Optional, Set
 
 from ._event import IS_ANSWER, IS_REQUEST, Event, Record, records
 from ._lib import BusHandle, Code, Error, api, lib
+from ._servers import stores
 
 BATCH = 64
 
@@ -73,8 +74,11 @@ class Batch:
 
 
 def _has_expired(request: Event) -> bool:
+    """The library's clock decides: a Store advances only that one, and a test may mock Python's."""
     deadline = request.deadline
-    return deadline is not None and deadline.timestamp() < time.time()
+    if deadline is None or (not stores and deadline.timestamp() >= time.time()):
+        return False
+    return deadline < Event.from_json('{"type":"clock"}').time  # parsing generates the time
 
 
 class Queue:

@@ -163,6 +163,36 @@ class Controls(unittest.TestCase):
         for wait in ("0ms", "1s"):
             asyncio.run(main(wait))
 
+    def test_a_request_expires_behind_another_one_after_advance(self) -> None:
+        is_started, are_queued = threading.Event(), threading.Event()
+
+        def respond(request: evbus.Event) -> None:
+            self.seen.append(request.data)
+            if request.data == "first":  # the next two are then taken together
+                is_started.set()
+                are_queued.wait(30)
+            elif request.data == "second":
+                self.assertRaises(evbus.Timeout, third.result)
+                time.sleep(0.005)
+            request.reply()
+
+        self.store.advance(3600)
+        self.bus.subscribe("ask", respond)
+        self.bus.request("ask", "first", timeout=30)
+        self.assertTrue(is_started.wait(30))
+        second = self.bus.request("ask", "second", timeout=30)
+        third = self.bus.request("ask", "third", timeout=0.2)
+        are_queued.set()
+        second.result()
+        self.store.idle()
+        self.assertEqual(self.seen, ["first", "second"])
+
+    def test_a_mocked_clock_expires_no_request(self) -> None:
+        self.store.close()
+        with evbus.Bus(bus_mode="local-only") as bus, mock.patch("time.time", return_value=time.time() + 86400):
+            bus.subscribe("ask", lambda request: request.reply(7))
+            self.assertEqual(bus.request("ask", timeout=30).result().data, 7)
+
     def test_bad_arguments(self) -> None:
         self.assertRaisesRegex(evbus.Error, "memory://NAME", Store, "shop")
         self.assertRaisesRegex(evbus.Error, "negative", self.store.advance, -1)
