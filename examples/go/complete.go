@@ -98,7 +98,17 @@ func (e *Event) label() string { return e.Type + " " + e.ID }
 
 func (e *Event) isLetter() bool { return strings.HasSuffix(e.Type, ".dead") }
 
-func (e *Event) isExpired() bool { return !e.Deadline.IsZero() && time.Now().After(e.Deadline) }
+func (e *Event) isExpired() bool { return !e.Deadline.IsZero() && now().After(e.Deadline) }
+
+// now returns the library's time, which a test store advances. Parsing an envelope generates it.
+func now() time.Time {
+	raw, err := fromJSON([]byte(`{"type":"clock"}`))
+	if err != nil {
+		return time.Now()
+	}
+	defer C.evbus_event_unref(raw)
+	return time.UnixMicro(int64(C.evbus_event_time_us(raw)))
+}
 
 // IsRequest reports whether the event is a request, which Reply or Refuse answers.
 func (e *Event) IsRequest() bool { return e.handle != nil && e.handle.isRequest }

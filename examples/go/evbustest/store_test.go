@@ -96,3 +96,42 @@ func TestBusOutlivesClearAndBlockedHandler(t *testing.T) {
 		t.Fatalf("%d jobs are done", done.Load())
 	}
 }
+
+func TestRequestExpiresInABatchAfterAdvance(t *testing.T) {
+	store := evbustest.NewStore(t)
+	store.Advance(time.Hour)
+	bus, err := evbus.Open(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer bus.Close()
+	seen, gate := make(chan string, 9), make(chan bool)
+	sub, err := bus.Consume(context.Background(), "a", func(_ context.Context, event *evbus.Event) error {
+		seen <- string(event.Data)
+		<-gate
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	store.Idle()
+	_ = bus.Publish("a", 1)
+	<-seen
+	_ = bus.Publish("a", 2)
+	ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { _, err := bus.Request(ctx, "a", 3); result <- err }()
+	for sub.Stats().Queued < 2 && len(result) == 0 {
+		time.Sleep(time.Millisecond)
+	}
+	gate <- true
+	<-seen
+	<-result
+	time.Sleep(5 * time.Millisecond) // the library's deadline is rounded to milliseconds
+	_ = bus.Publish("a", 4)
+	close(gate)
+	if data := <-seen; data != "4" {
+		t.Fatalf("the handler got %s", data)
+	}
+}
