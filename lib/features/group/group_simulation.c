@@ -9,14 +9,17 @@ static struct evb_groups *groups_of(const struct evbus *bus)
     return evb_group_part_of(bus->partition)->groups;
 }
 
-/* A job at another member may need a takeover. The time of a retry is in `due_at_ms`. */
+/* A job at another member may need a takeover. The time of a retry is in `due_at_ms`. Jobs that
+ * an ordered group does not deliver meanwhile wait for a retry of their key. */
 static bool is_idle(const struct evb_group *group)
 {
     if (evb_list_empty(&group->members) || !evb_group_stands(group) || !evb_group_is_empty(group))
         return false;
     const struct evb_member *member = evb_member_at(group->members.next);
+    bool is_blocked = group->feed && member->load[EVB_GROUP_RETRYING] > 0 &&
+                      group->read.state == EVB_READ_CAUGHT_UP;
     return member->load[EVB_GROUP_IN_HAND] == 0 &&
-           (group->announce.paused || evb_member_is_stalled(member) ||
+           (group->announce.paused || evb_member_is_stalled(member) || is_blocked ||
             member->load[EVB_GROUP_WAITING] == member->load[EVB_GROUP_RETRYING]);
 }
 

@@ -217,6 +217,28 @@ START_TEST(advance_passes_distant_retries)
 }
 END_TEST
 
+static int postpone_the_first(evbus_sub *sub, evbus_event *event, void *user)
+{
+    handle_count(sub, event, user);
+    return handled == 1 ? evbus_event_nack(event, DAY_MS) : 0;
+}
+
+/* Without skipping, the days would take far longer than the test may. */
+START_TEST(advance_skips_time_while_a_retry_blocks_its_key)
+{
+    bus_subscribe(bus, "order.*", "group=g key=all", postpone_the_first, &handled);
+    for (int round = 0; round < 10; round++) {
+        handled = 0;
+        publish(0);
+        publish(0);
+        advance(DAY_MS - HOUR_MS);
+        ck_assert_int_eq(handled, 1);
+        advance(2 * HOUR_MS);
+        ck_assert_int_eq(handled, 3);
+    }
+}
+END_TEST
+
 START_TEST(clear_discards_retries_and_states)
 {
     subscribe_retrying(_i);
@@ -428,6 +450,7 @@ int main(int argc, char **argv)
     suite_set_timeout(retries, 60);
     tcase_add_checked_fixture(retries, setup, teardown);
     tcase_add_loop_test(retries, advance_passes_distant_retries, 0, RETRYING - 1);
+    tcase_add_test(retries, advance_skips_time_while_a_retry_blocks_its_key);
     suite_add_tcase(suite, retries);
     suite_set_timeout(leftovers, 60);
     tcase_add_checked_fixture(leftovers, setup, teardown);
