@@ -37,8 +37,10 @@ static int64_t peak_of(const evbus_sub *sub)
 
 int64_t evbus_sub_stat(const evbus_sub *sub, const char *name)
 {
-    if (!sub || !name)
+    if (!sub || !name) {
+        evb_fail_null(sub ? 0 : EVB_NO_SUB, "evbus_sub_stat: the subscription or the name is NULL");
         return -1;
+    }
     if (check_fork(sub) != 0)
         return EVBUS_EFORK;
     if (!strcmp(name, "delivered"))

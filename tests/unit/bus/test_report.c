@@ -206,6 +206,8 @@ START_TEST(unknown_statistic_sets_the_error_message)
     ck_assert_ptr_nonnull(strstr(evbus_last_error(), "no statistic called faild"));
     ck_assert_int_eq(evbus_queue_stat(queue, "qued"), -1);
     ck_assert_ptr_nonnull(strstr(evbus_last_error(), "no statistic called qued"));
+    ck_assert_int_eq(evbus_sub_stat(sub, NULL), -1);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "the name is NULL"));
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
 }
