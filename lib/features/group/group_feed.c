@@ -304,7 +304,35 @@ static int64_t lease_ms(const struct evb_feed *feed)
     return feed->group->all->wire.beat_ms * 3 / 2;
 }
 
-/* The publisher has usually added the event to the group already. Only the reply to a call made
+static void on_position(const struct evb_reply *reply, void *user)
+{
+    struct evb_group *group = user;
+    struct evb_feed *feed = group->feed;
+    bool needs_script = feed->call == EVB_FEED_BEAT_DUE || !evb_reply_fits(reply, "$") ||
+                        !evb_position_read(reply->text, reply->length, &feed->at);
+    feed->call = EVB_FEED_IDLE;
+    if (!reply)
+        close_queue(feed);
+    else if (group->all->phase != EVB_GROUPS_RUNNING || evb_list_empty(&group->members))
+        evb_feed_stop(feed);
+    else if (needs_script)
+        evb_feed_beat(feed);
+    else
+        pump(feed);
+    evb_group_arm(group->all);
+}
+
+static void read_position(struct evb_feed *feed)
+{
+    feed->checked = evbus_queue_stat(feed->queue, "queued");
+    if (evb_group_command(feed->group, (const char *[]){"HGET", feed->state, "at", NULL},
+                          on_position))
+        feed->call = EVB_FEED_CHECKING;
+    else
+        close_queue(feed);
+}
+
+/* The publisher has usually added the event to the group already. Only a position that is read
  * after the event arrived can show that. The same holds for a gap. */
 static bool needs_check(const struct evb_feed *feed)
 {
@@ -329,8 +357,10 @@ static void pump(struct evb_feed *feed)
     }
     if (!good || rc < 0) /* dequeued events will be read again; or the bus is closing */
         close_queue(feed);
-    else if (events.count > 0 || needs_check(feed))
+    else if (events.count > 0 || feed->gap.state == EVB_FEED_GAP_FOUND)
         ask(feed, &events, lease_ms(feed), "");
+    else if (needs_check(feed))
+        read_position(feed);
     evb_buf_fini(&events.encoded);
 }
 
@@ -349,6 +379,8 @@ static void write_place(const struct evb_feed *feed, char out[EVB_POSITION_TEXT]
 void evb_feed_beat(struct evb_feed *feed)
 {
     char place[EVB_POSITION_TEXT];
+    if (feed->call == EVB_FEED_CHECKING)
+        feed->call = EVB_FEED_BEAT_DUE;
     if (feed->call != EVB_FEED_IDLE || !evb_group_is_ready(feed->group->all))
         return;
     write_place(feed, place);
@@ -379,7 +411,7 @@ void evb_feed_on_link_down(struct evb_feed *feed)
     evb_feed_stop(feed);
 }
 
-/* If a call is pending, take_answer() resigns when the reply arrives. */
+/* If a call is pending, the bus resigns when its reply arrives. */
 void evb_feed_stop(struct evb_feed *feed)
 {
     close_queue(feed);

@@ -81,8 +81,10 @@ struct evb_member { /* the group state of one subscription */
 
 enum evb_feed_call {
     EVB_FEED_IDLE,
-    EVB_FEED_CALLED,  /* the reply of feed.lua is pending */
-    EVB_FEED_OUTDATED /* likewise, and the feeding bus may have ended since the call */
+    EVB_FEED_CALLED,   /* the reply of feed.lua is pending */
+    EVB_FEED_OUTDATED, /* likewise, and the feeding bus may have ended since the call */
+    EVB_FEED_CHECKING, /* the group's position is being read */
+    EVB_FEED_BEAT_DUE  /* likewise, and feed.lua is to be called next */
 };
 
 /* Entries that were trimmed before the feeder read them. Publishers may have given them to the
