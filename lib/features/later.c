@@ -86,11 +86,11 @@ static void declare_groups(struct later_part *later, struct evb_words *groups)
         items[count]->channel.length = (uint32_t)strlen(channels->data + at);
         at += items[count]->channel.length + 1;
     }
-    evb_grouped_declare(evb_redis_groups(&later->part->redis), items, count, groups);
+    evb_grouped_declare(evb_redis_groups(&later->part->redis), items, count, groups, NULL);
     while (groups->count > EVB_CALL_GROUPS && count > 1) {
         groups->count = groups->encoded.length = 0;
         later->most = count /= 2;
-        evb_grouped_declare(evb_redis_groups(&later->part->redis), items, count, groups);
+        evb_grouped_declare(evb_redis_groups(&later->part->redis), items, count, groups, NULL);
     }
     evb_free(all);
 }

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "config/config.h"
+#include "event/match.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,6 +24,13 @@ struct groups {           /* of a type */
     uint64_t call;        /* the last script call that declared their keys */
     size_t count, length; /* number and bytes of their stream keys, encoded in `words` */
     char words[];
+};
+
+/* HEAD: how all matching channels begin. ROW: as the list has it. The last three are its keys. */
+enum { HEAD, PREFIX, PATTERN, ROW, STREAM, FEED, LINE, FIELDS };
+
+struct evb_pattern_group {
+    struct evb_text field[FIELDS]; /* terminated; stored behind the last group */
 };
 
 static void on_page(const struct evb_reply *reply, void *user);
@@ -53,7 +61,7 @@ int evb_grouped_init(struct evb_grouped *grouped, struct evb_stream *stream, str
 static void forget_types(struct evb_group_types *types)
 {
     evb_map_fini(&types->map, evb_free);
-    evb_buf_fini(&types->patterns);
+    evb_free(types->patterns);
     *types = (struct evb_group_types){.soonest_ms = INT64_MAX};
 }
 
@@ -110,11 +118,6 @@ size_t evb_grouped_count(const struct evb_item *item, void *user)
     return groups ? groups->count : grouped->types.all || is_stale;
 }
 
-static const char *next_string(const char *text)
-{
-    return text + strlen(text) + 1;
-}
-
 static bool has_stream(const struct groups *groups, const struct evb_buf *head)
 {
     return groups && memmem(groups->words, groups->length, head->data, head->length);
@@ -125,15 +128,12 @@ void evb_grouped_visit(const struct evb_grouped *grouped, const char *name, bool
                        void (*fn)(const char *channel, void *user), void *user)
 {
     struct evb_buf head = {0}, channel = {0}; /* `head`: how the keys of their streams begin */
-    const char *at = grouped->types.patterns.data;
     evb_buf_printf(&head, "%s:%s:", key_of(grouped), name);
     for (size_t i = 0; patterns_only && !head.failed && i < grouped->types.pattern_count; i++) {
-        at = next_string(at);
+        const char *at = grouped->types.patterns[i].field[STREAM].ptr;
         const char *own = strncmp(at, head.data, head.length) == 0 ? at + head.length : NULL;
         if (own && has_stream(evb_map_get(&grouped->types.map, own, strlen(own)), &head))
             fn(own, user);
-        for (int key = 0; key < PATTERN_KEYS; key++)
-            at = next_string(at);
     }
     EVB_MAP_EACH(&grouped->types.map, slot) {
         if (patterns_only || head.failed)
@@ -149,32 +149,54 @@ void evb_grouped_visit(const struct evb_grouped *grouped, const char *name, bool
     evb_buf_fini(&channel);
 }
 
-static bool any_begins_with(struct evb_item *const items[], size_t count, const char *head)
+static bool begins_with(struct evb_text text, struct evb_text head)
 {
-    size_t length = strlen(head);
-    for (size_t i = 0; i < count; i++)
-        if (items[i]->channel.length >= length && !memcmp(items[i]->channel.ptr, head, length))
+    return text.length >= head.length && !memcmp(text.ptr, head.ptr, head.length);
+}
+
+/* Unless `is_exact`, it compares only the text before the pattern's first wildcard. */
+static bool matches_any(const struct evb_pattern_group *group, struct evb_item *const items[],
+                        size_t count, bool is_exact)
+{
+    const struct evb_text *field = group->field;
+    size_t skip = field[PREFIX].length;
+    for (size_t i = 0; i < count; i++) {
+        struct evb_text channel = items[i]->channel;
+        if (i > 0 && channel.length == items[i - 1]->channel.length &&
+            begins_with(channel, items[i - 1]->channel))
+            continue;
+        if (begins_with(channel, field[HEAD]) &&
+            (!is_exact || (begins_with(channel, field[PREFIX]) &&
+                           evb_pattern_matches(field[PATTERN].ptr, field[PATTERN].length,
+                                               channel.ptr + skip, channel.length - skip))))
             return true;
+    }
     return false;
 }
 
-/* The script does the matching. It needs no group whose pattern begins differently. */
+/* Without `matches`, the script searches the list and needs the keys of all groups that it may
+ * find. */
 static void declare_patterns(struct evb_grouped *grouped, struct evb_item *const items[],
-                             size_t count, struct evb_words *keys)
+                             size_t count, struct evb_words *keys, struct evb_buf *matches)
 {
-    const char *at = grouped->types.patterns.data;
-    for (size_t i = 0; i < grouped->types.pattern_count; i++) {
-        bool may_match = any_begins_with(items, count, at);
-        if (may_match && grouped->patterns_denied) {
+    const struct evb_group_types *types = &grouped->types;
+    bool is_exact =
+        matches && types->pattern_count && !grouped->reading && !grouped->anew && !grouped->deaf;
+    if (is_exact)
+        evb_buf_printf(matches, " %zu\n%s", types->list_length,
+                       types->patterns[types->pattern_count - 1].field[ROW].ptr);
+    for (size_t i = 0; i < types->pattern_count; i++) {
+        const struct evb_text *field = types->patterns[i].field;
+        if (!matches_any(&types->patterns[i], items, count, is_exact))
+            continue;
+        if (grouped->patterns_denied) {
             EVB_WORDS(keys, key_of(grouped));
             return;
         }
-        at = next_string(at);
-        for (int key = 0; key < PATTERN_KEYS; key++, at = next_string(at))
-            if (may_match)
-                EVB_WORDS(keys, at);
-        if (may_match)
-            grouped->patterns_call = *grouped->asks->written;
+        EVB_WORDS(keys, field[STREAM].ptr, field[FEED].ptr, field[LINE].ptr);
+        if (is_exact)
+            evb_buf_add(matches, field[ROW].ptr, field[ROW].length);
+        grouped->patterns_call = *grouped->asks->written;
     }
 }
 
@@ -195,11 +217,11 @@ bool evb_grouped_is_denied(struct evb_grouped *grouped, const struct evb_reply *
 }
 
 void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const items[], size_t count,
-                         struct evb_words *keys)
+                         struct evb_words *keys, struct evb_buf *matches)
 {
     const struct evb_group_types *types = &grouped->types;
     grouped->calls++;
-    declare_patterns(grouped, items, count, keys);
+    declare_patterns(grouped, items, count, keys, matches);
     for (size_t i = 0; types->map.count && i < count; i++) {
         struct groups *groups = groups_of(grouped, items[i]);
         if (!groups || groups->call == grouped->calls)
@@ -241,29 +263,52 @@ static const char *add_field(struct evb_buf *out, const char *field)
     return *field ? field + 1 : field;
 }
 
+/* Adds the fields of one row, each with a NUL, and returns the next row. */
+static const char *add_pattern(const struct evb_grouped *grouped, struct evb_buf *out,
+                               const char *row)
+{
+    struct evb_buf name = {0};
+    const char *at = add_field(out, add_field(&name, row));
+    evb_buf_char(out, '\0');
+    evb_buf_char(&name, ':');
+    for (int field = PREFIX; field <= PATTERN; field++) {
+        add_field(&name, at);
+        at = add_field(out, at);
+        evb_buf_char(out, '\0');
+    }
+    evb_buf_add(out, row, (size_t)(at - row));
+    evb_buf_char(out, '\0');
+    for (int key = 0; key < PATTERN_KEYS && !name.failed; key++) {
+        evb_stream_key(grouped->stream, out, pattern_keys[key], name.data);
+        evb_buf_char(out, '\0');
+    }
+    out->failed |= name.failed;
+    evb_buf_fini(&name);
+    return at;
+}
+
 /* See patterns.lua. False: no memory. */
 static bool take_patterns(const struct evb_grouped *grouped, struct evb_group_types *types,
                           const char *list)
 {
-    struct evb_buf *out = &types->patterns, name = {0};
-    evb_buf_fini(out);
-    for (types->pattern_count = 0; *list && types->pattern_count < PATTERNS_MOST;) {
-        name.length = 0;
-        list = add_field(out, add_field(&name, list));
-        evb_buf_char(out, '\0');
-        evb_buf_char(&name, ':');
-        list = add_field(&name, add_field(&name, list));
-        for (int key = 0; key < PATTERN_KEYS && !name.failed; key++) {
-            evb_stream_key(grouped->stream, out, pattern_keys[key], name.data);
-            evb_buf_char(out, '\0');
-        }
-        types->pattern_count++;
+    struct evb_buf texts = {0};
+    size_t count = 0;
+    const char *end = list;
+    for (; *end && count < PATTERNS_MOST; count++)
+        end = add_pattern(grouped, &texts, end);
+    evb_free(types->patterns);
+    types->patterns =
+        count && !texts.failed ? evb_alloc(count * sizeof *types->patterns + texts.length) : NULL;
+    types->pattern_count = types->patterns ? count : 0;
+    types->list_length = (size_t)(end - list);
+    if (types->patterns) {
+        const char *at = memcpy(types->patterns + count, texts.data, texts.length);
+        for (size_t i = 0; i < count * FIELDS; i++, at += strlen(at) + 1)
+            types->patterns[i / FIELDS].field[i % FIELDS] =
+                (struct evb_text){at, (uint32_t)strlen(at)};
     }
-    bool taken = !name.failed && !out->failed;
-    if (!taken)
-        types->pattern_count = 0;
-    evb_buf_fini(&name);
-    return taken;
+    evb_buf_fini(&texts);
+    return types->pattern_count == count;
 }
 
 /* Recognizes groups by the same rule as append.lua. */
@@ -382,13 +427,11 @@ static void refill(struct evb_grouped *grouped)
         !evb_stream_may_be(stream) || stream->set.role == EVB_ROLE_OBSERVER)
         return;
     struct evb_args args = {0};
-    const char *at = grouped->types.patterns.data;
     EVB_WORDS(&args.keys, key_of(grouped), stream->keys[EVB_KEY_STREAM],
               stream->keys[EVB_KEY_STATE]);
-    for (size_t i = 0; i < (1 + PATTERN_KEYS) * grouped->types.pattern_count; i++) {
-        if (i % (1 + PATTERN_KEYS) != 0)
-            EVB_WORDS(&args.keys, at);
-        at = next_string(at);
+    for (size_t i = 0; i < grouped->types.pattern_count; i++) {
+        const struct evb_text *field = grouped->types.patterns[i].field;
+        EVB_WORDS(&args.keys, field[STREAM].ptr, field[FEED].ptr, field[LINE].ptr);
     }
     grouped->refilling =
         evb_asks_run(grouped->asks, EVB_SCRIPT_REFILL, &args, on_refilled, grouped);

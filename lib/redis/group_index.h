@@ -30,9 +30,8 @@ struct evb_group_types {
     bool scheduled;     /* the registry says that scheduled events wait (schedule_store.lua) */
     int64_t soonest_ms; /* Unix time: when the first group is over; INT64_MAX */
     int64_t seen_ms;    /* Unix time: when a bus was last recorded as connected; 0: never */
-    /* owned: four strings for each pattern group: how its channels begin, and its three keys */
-    struct evb_buf patterns;
-    size_t pattern_count;
+    struct evb_pattern_group *patterns; /* owned: the rows of the list of pattern groups */
+    size_t pattern_count, list_length;  /* rows and bytes */
 };
 
 struct evb_grouped {
@@ -83,9 +82,10 @@ size_t evb_grouped_count(const struct evb_item *item, void *grouped);
  * `prefix` followed by `type`. Any thread. */
 void evb_grouped_add_key(const struct evb_grouped *grouped, struct evb_words *keys,
                          const char *kind, const char *group, const char *prefix, const char *type);
-/* Adds the streams of the groups of these events' types, each once. */
+/* Adds the streams of the groups of these events' types, each once. Unless `matches` is NULL, it
+ * gets the text that saves append_registry.lua the search for pattern groups, or stays empty. */
 void evb_grouped_declare(struct evb_grouped *grouped, struct evb_item *const items[], size_t count,
-                         struct evb_words *keys);
+                         struct evb_words *keys, struct evb_buf *matches);
 
 struct evb_registered_group {
     const char *name; /* borrowed, and not terminated */

@@ -117,7 +117,7 @@ static void add_call(struct evb_args *args, struct evb_partition *part, struct c
     EVB_WORDS(&args->keys, evb_redis_key(redis, EVB_KEY_DEAD_MARK),
               evb_redis_key(redis, EVB_KEY_GROUPS));
     evb_words_copy(&args->keys, &call->job.keys);
-    evb_grouped_declare(evb_redis_groups(redis), &call->item, 1, &args->keys);
+    evb_grouped_declare(evb_redis_groups(redis), &call->item, 1, &args->keys, NULL);
     evb_words_copy(&args->values, &call->job.values);
     add_limit(&args->values, part, EVB_CFG_GROUP_DEAD_TTL, false);
     add_limit(&args->values, part, EVB_CFG_GROUP_DEAD_MAX_BYTES, false);

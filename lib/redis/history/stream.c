@@ -268,7 +268,8 @@ static void send_call(struct evb_stream *stream, struct evb_link *link,
 {
     const struct evb_buf *tags = &call->tags.encoded;
     struct evb_buf words = {0};
-    size_t bytes = APPEND_BYTES + call->args.keys.encoded.length + tags->length;
+    size_t bytes = APPEND_BYTES + call->args.keys.encoded.length +
+                   call->args.values.encoded.length + tags->length;
     for (size_t i = 0; i < count; i++)
         bytes += evb_item_length(items[i]);
     evb_buf_reserve(&words, bytes);
@@ -290,7 +291,7 @@ static void send_call(struct evb_stream *stream, struct evb_link *link,
  * were refused again, in order. */
 void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
                        struct evb_item *const items[], size_t count, const struct evb_words *groups,
-                       uint64_t told)
+                       const struct evb_buf *matches, uint64_t told)
 {
     struct append_call call = {.has_groups = groups->count > 0};
     struct evb_words *keys = &call.args.keys, *values = &call.args.values;
@@ -299,7 +300,12 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     evb_words_list(keys, (const char *const *)stream->keys, EVB_APPEND_KEYS);
     evb_words_copy(keys, groups);
     EVB_WORDS(values, EVB_NUMBER(stream->alone ? 0 : (int64_t)stream->sent_seq),
-              EVB_NUMBER((int64_t)items[0]->seq), EVB_NUMBER((int64_t)told));
+              EVB_NUMBER((int64_t)items[0]->seq));
+    if (matches->length)
+        evb_words_printf(values, "%" PRIu64 "%s", told, matches->data);
+    else
+        EVB_WORDS(values, EVB_NUMBER((int64_t)told));
+    values->encoded.failed |= matches->failed;
     evb_stream_put_retention(stream, values, true);
     for (size_t i = 0; i < count; i += items[i]->bundle) {
         call.messages++;

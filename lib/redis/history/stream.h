@@ -150,10 +150,10 @@ bool evb_stream_is_blocked(const struct evb_stream *stream); /* do its events wa
  * Each has a mark of its own. */
 void evb_stream_speak_for(struct evb_stream *stream, const char *node);
 /* One command that publishes and keeps these, numbered without a gap, and gives them to `groups`.
- * Up to the number `told` the answers to calls have come. */
+ * Up to the number `told` the answers to calls have come. `matches`: see evb_grouped_declare(). */
 void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
                        struct evb_item *const items[], size_t count, const struct evb_words *groups,
-                       uint64_t told);
+                       const struct evb_buf *matches, uint64_t told);
 /* Adds the three arguments of append.lua that hold the lifetimes and limits. Without `own`, for
  * storing the events of others, they apply only if no service uses the history. */
 void evb_stream_put_retention(const struct evb_stream *stream, struct evb_words *words, bool own);

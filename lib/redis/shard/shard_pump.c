@@ -24,13 +24,15 @@ static void write_command(struct evb_redis *redis, struct evb_item *const items[
     evb_type_counts_add(&redis->sent, items, count);
     if (items[0]->scripted) {
         struct evb_words groups = {.count = 0};
+        struct evb_buf matches = {0};
         if (redis->outbox.spool)
             evb_stream_speak_for(&redis->stream, evb_item_node(items[0]));
         redis->stream.needs_text |= redis->asks.text[EVB_SCRIPT_APPEND] == EVB_TEXT_NEEDED;
-        evb_grouped_declare(&redis->grouped, items, count, &groups);
-        evb_stream_append(&redis->stream, &redis->publisher.link, items, count, &groups,
+        evb_grouped_declare(&redis->grouped, items, count, &groups, &matches);
+        evb_stream_append(&redis->stream, &redis->publisher.link, items, count, &groups, &matches,
                           evb_outbox_told(&redis->outbox, items[0]));
         evb_buf_fini(&groups.encoded);
+        evb_buf_fini(&matches);
     } else if (items[0]->together > 1 || count > 1) {
         publish_bundle(&redis->publisher.link, items, count);
     } else {

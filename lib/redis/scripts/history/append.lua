@@ -6,7 +6,8 @@
 --        (fanout.lua), or the registry again if the user may not access those; the keys that tags name
 -- ARGV   after       the sequence number that must be done before this call, or 0
 --        first       the sequence number of the first event
---        told        the publisher has received the results up to this number
+--        told        the publisher has received the results up to this number. The pattern groups that
+--                    match may follow (append_registry.lua)
 --        lifetime    of the history's keys and of the mark (ms)
 --        max events, max bytes
 --                    A guest (guest.lua) puts "?" before the lifetime, and before each limit that yields
@@ -59,11 +60,9 @@ local done, mark, refused = read_mark(mark_key, first, events)
 if ARGV[1] ~= mark and ARGV[1] + 0 > done then return redis.error_reply('ORDER an event before these is missing') end
 
 -- Find the groups.
-local has_groups, groups = call('HGET', KEYS[5], ''), nil
+local has_groups, groups, serves_patterns = call('HGET', KEYS[5], ''), nil, false
 if has_groups == '1' then
-  --@include history/includes/append_groups.lua
-  groups = open_groups()
-  if groups.undeclared then return groups.undeclared end
+  --@include history/includes/append_registry.lua
 elseif has_groups and tags then
   --@include includes/denied.lua
   tags.registry_error = has_groups.err and name_denial(has_groups.err, 'hget')
@@ -95,7 +94,12 @@ end
 if written and written.err then
   --@include history/includes/append_full.lua
 end
-if groups and not groups.start(last, now, is_full) then return {'GROUPS'} end
+local fanned -- the first position of that field (position.lua)
+if serves_patterns then
+  --@include group/includes/fanned.lua
+  fanned = fanned_from(fields[STATE.fanned], last)
+end
+if groups and not groups.start(fanned, last, now, is_full) then return {'GROUPS'} end
 local bundles
 if fields[STATE.bundled] or tags and tags.has_bundles then
   --@include history/includes/append_bundles.lua

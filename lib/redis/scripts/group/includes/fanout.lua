@@ -3,9 +3,9 @@
 -- fan_out(registry, list, channels, declared): before the first write. Returns nil if the keys of
 -- a matching group are not declared, or a table with
 --   groups                         channel -> the groups that match it (patterns.lua)
---   start(fanned, last, now, full) after the first write; the first two are of the history's state
+--   start(from, last, now, full)   after the first write; `from` is the result of fanned_from()
 --   give(channel, event, at, size) for each message that gets a position
---   finish(last)                   saves the groups' positions, and then `fanned`
+--   save()                         saves the groups' positions, and returns whether all were saved
 -- A group that is not current, or that Redis refuses an event for, is left to refill.lua.
 -- One with a backlog limit catches up here first, because the limit counts only what the group has.
 --
@@ -13,7 +13,7 @@
 
 --@include group/includes/patterns.lua
 local function fan_out(registry, list, channels, declared)
-  local fan, all, from = {groups = {}}, {}, nil
+  local fan, all = {groups = {}}, {}
   for channel in pairs(channels) do fan.groups[channel] = {} end
   for name, head, prefix, pattern in listed_groups(list) do
     local group, exists
@@ -30,8 +30,7 @@ local function fan_out(registry, list, channels, declared)
     end
   end
 
-  function fan.start(fanned, last, now, full)
-    from = fanned_from(fanned, last)
+  function fan.start(from, last, now, full)
     local large
     --@include group/includes/catch_up.lua
     for _, group in ipairs(all) do
@@ -52,11 +51,12 @@ local function fan_out(registry, list, channels, declared)
     end
   end
 
-  function fan.finish(last)
+  function fan.save()
+    local is_saved = true
     for _, group in ipairs(all) do
-      if group.changed and not pcall(save_group, group) then from = last end
+      if group.changed and not pcall(save_group, group) then is_saved = false end
     end
-    redis.pcall('HSET', state, 'fanned', from .. ' ' .. last)
+    return is_saved
   end
   return fan
 end

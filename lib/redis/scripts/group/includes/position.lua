@@ -12,10 +12,7 @@
 -- position. Only such a group gets events from append.lua.
 
 --@include includes/ids.lua
-local function fanned_from(fanned, last)
-  local from, to = string.match(fanned or '', '^(%S+) (%S+)$')
-  return to == last and from or last
-end
+--@include group/includes/fanned.lua
 local function is_current(group, from)
   return not is_after(from, group.at) and not is_after(group.skipped or '0-0', group.at)
 end

@@ -2,19 +2,18 @@
 -- but one entry for each event of a bundle.
 --
 -- open_groups(): before the first write. Returns a table with `undeclared`, the reply GROUPS, if keys are
--- missing. Otherwise it has the functions start, refusal, give and finish, and the tables streams_of and fan.
+-- missing. Otherwise it has the functions start, refusal and give, and the tables streams_of and fan.
 --
---@reads ARGV, KEYS, done, events, first, messages, state, stores_any, stream, tags
+--@reads ARGV, KEYS, candidates, events, list, messages, registry, rows, state, stream, tags
 
 --@include group/includes/limit.lua
 --@include group/includes/registry_row.lua
-local registry = KEYS[5]
 local streams_of = {} -- channel -> the streams of its groups
 local fan -- the pattern groups (fanout.lua), or nil
 
 -- Adds the channel to `undeclared` if one of its streams is not among the keys.
-local function find_streams(channel, declared, undeclared)
-  local row, keys, complete = redis.pcall('HGET', registry, channel), {}, true
+local function find_streams(channel, row, declared, undeclared)
+  local keys, complete = {}, true
   for name in groups_in(type(row) == 'string' and row or '') do
     local key = registry .. ':' .. name .. ':' .. channel
     keys[#keys + 1], complete = key, complete and declared[key]
@@ -31,8 +30,8 @@ local function refusal(channel, count, tag)
 end
 
 -- After the first write. Returns false if a group may have room for only a part of a bundle.
-local function start(last, now, is_full)
-  if fan then fan.start(redis.call('HGET', state, 'fanned'), last, tonumber(now), is_full) end
+local function start(fanned, last, now, is_full)
+  if fan then fan.start(fanned, last, tonumber(now), is_full) end
   if is_full or events == messages then return true end
   for message = 1, messages do
     local is_bundle = tags[message] and tags[message].coalesced
@@ -65,25 +64,17 @@ local function give_message(channel, event, position, size, is_stored, receivers
   return receivers, missed
 end
 
-local function finish(last)
-  if fan then fan.finish(last) end
-end
-
 local function open_groups()
   local declared, undeclared = {}, {'GROUPS'}
   for i = 6, #KEYS do declared[KEYS[i]] = true end
-  local first_new = events > messages and 1 or math.max(1, done - first + 2)
-  for at = 5 + 2 * first_new, 5 + 2 * messages, 2 do
-    if not streams_of[ARGV[at]] then find_streams(ARGV[at], declared, undeclared) end
-  end
-  local patterns = stores_any and not declared[registry] and redis.call('HGET', registry, '(patterns)')
-  if patterns then
+  for channel, row in pairs(rows) do find_streams(channel, row, declared, undeclared) end
+  if candidates ~= '' then
     --@include group/includes/line.lua
     --@include includes/unfold.lua
     --@include group/includes/fanout.lua
-    fan = fan_out(registry, patterns, streams_of, declared)
-    if not fan then undeclared[#undeclared + 1], undeclared[#undeclared + 2] = '(patterns)', patterns end
+    fan = fan_out(registry, candidates, streams_of, declared)
+    if not fan then undeclared[#undeclared + 1], undeclared[#undeclared + 2] = '(patterns)', list end
   end
   if #undeclared > 1 then return {undeclared = undeclared} end
-  return {start = start, refusal = refusal, give = give_message, finish = finish, streams_of = streams_of, fan = fan}
+  return {start = start, refusal = refusal, give = give_message, streams_of = streams_of, fan = fan}
 end

@@ -18,10 +18,10 @@ local function may_store(stream)
   return allowed or not checked
 end
 
--- Returns the fields {last, added, count, bundled}, the last position, and its time and number. The first call
--- on a connection checks the position against the stream.
+-- Returns the fields {last, added, count, bundled, fanned}, the last position, and its time and number. The first
+-- call on a connection checks the position against the stream.
 local function read_state(stream, state, stores_any)
-  local fields = redis.call('HMGET', state, 'last', 'added', 'count', 'bundled')
+  local fields = redis.call('HMGET', state, 'last', 'added', 'count', 'bundled', 'fanned')
   local last = fields[STATE.last]
   if stores_any and (ARGV[1] == '0' or not last) then
     --@include history/includes/newest.lua
@@ -38,8 +38,9 @@ local function read_clock(ms)
 end
 
 -- %d is much faster than %.0f, but no wider than a long of the server.
-local function save_state(state, last, added, n, bytes, filled, cut)
+local function save_state(state, last, added, n, bytes, filled, cut, fanned)
   local count = string.format(n + bytes < 2147483647 and '%d %d %d %s' or '%.0f %.0f %d %s', n, bytes, filled, cut)
-  if added == '0' then return redis.pcall('HSET', state, 'last', last, 'count', count) end
-  return redis.pcall('HSET', state, 'last', last, 'added', '0', 'count', count)
+  if added ~= '0' then redis.pcall('HSET', state, 'added', '0') end
+  if fanned then return redis.pcall('HSET', state, 'last', last, 'count', count, 'fanned', fanned .. ' ' .. last) end
+  return redis.pcall('HSET', state, 'last', last, 'count', count)
 end

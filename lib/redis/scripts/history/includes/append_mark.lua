@@ -17,7 +17,7 @@ local function read_mark(key, first, events)
 
   -- The numbers ascend, and a burst can leave thousands, so a call parses only those up to its own events.
   local digits, from = string.match(text, '^(%d+)|()')
-  local done, told, earlier = tonumber(digits), tonumber(ARGV[3]), {}
+  local done, told, earlier = tonumber(digits), string.match(ARGV[3], '^%d+') + 0, {}
   local at, to = from, string.find(text, '|', from, true) - 1
   local needed = first <= done and first + events - 1 or told
   while at <= to do

@@ -4,9 +4,9 @@
 --
 --@reads before, bundles, call, done, extend_lifetime, fields, filled, groups, is_counted, is_full, is_overdrawn
 --@reads last, latest, mark_ms, max_bytes, max_events, ms, n, new_channels, save_state, state, stream, tags
---@assigns bytes, cut
+--@assigns bytes, cut, fanned
 
-if groups then groups.finish(last) end
+if groups and groups.fan and not groups.fan.save() then fanned = last end
 local part_ends = not is_counted or bytes >= max_bytes / 32
 if bundles and bundles.exist() then
   part_ends = part_ends or n - n % math.max(1, math.floor(max_events / 32)) > before
@@ -22,7 +22,7 @@ if new_channels then
   count_new_channels(new_channels)
 end
 if bundles then bundles.save(n) end
-save_state(state, last, fields[STATE.added], n, bytes, filled, cut)
+save_state(state, last, fields[STATE.added], n, bytes, filled, cut, fanned)
 if extend_lifetime then
   extend_lifetime()
 elseif done == 0 then -- a node's first call: the keys must not live for ever if no fence follows

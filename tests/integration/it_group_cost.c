@@ -1,0 +1,112 @@
+/* it_group_cost.c - what groups cost Redis at ordinary rates, in commands and bytes received. */
+#include "harness/bus.h"
+#include "harness/recorder.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { SOON = 30000, EVENTS = 64, UNRELATED = 100 };
+
+static struct server *server;
+
+struct cost {
+    long long commands, bytes;
+};
+
+/* No heartbeat falls within a test. */
+static evbus *open_quiet(void)
+{
+    evbus *bus = server_bus(server, "redis.ping.interval", "10m", "group.reclaim", "1h",
+                            "failover.window", "0", NULL);
+    expect_connected(bus, SOON);
+    return bus;
+}
+
+static void join(evbus *bus, const char *pattern, const char *options, struct recorder *jobs)
+{
+    evbus_sub *sub = bus_subscribe(bus, pattern, options, recorder_handle, jobs);
+    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+}
+
+static long long number_after(const char *text, const char *name)
+{
+    const char *at = strstr(text, name);
+    ck_assert_ptr_nonnull(at);
+    return atoll(at + strlen(name));
+}
+
+/* Publishes events one at a time, and waits for each job unless `jobs` is NULL. */
+static struct cost cost_of_event(evbus *bus, struct recorder *jobs)
+{
+    for (int i = 0; i <= EVENTS; i++) {
+        evbus_event *event = event_numbered("order.paid", 0, i + 1, 0);
+        ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
+        evbus_event_unref(event);
+        ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+        for (struct wait wait = wait_for(SOON); jobs && recorder_received(jobs) <= i;)
+            ck_assert(wait_more(&wait));
+        if (i == 0) /* it has loaded the scripts */
+            server_command(server, "CONFIG RESETSTAT");
+    }
+    char *stats = server_text(server, "INFO stats");
+    struct cost cost = {number_after(stats, "total_commands_processed:") / EVENTS,
+                        number_after(stats, "total_net_input_bytes:") / EVENTS};
+    free(stats);
+    return cost;
+}
+
+static const char *const unrelated[] = {"other.", "other.*.", "order.*.", "*.", "glob:*"};
+
+START_TEST(unrelated_groups_cost_one_command)
+{
+    struct recorder none;
+    recorder_init(&none);
+    server = server_start(NULL);
+    evbus *bus = open_quiet(), *creator = open_quiet();
+    struct cost alone = cost_of_event(bus, NULL);
+    bus_end(bus);
+    for (int i = 0; i < UNRELATED; i++) {
+        char pattern[40];
+        snprintf(pattern, sizeof pattern, "%sx%d", unrelated[_i], i);
+        join(creator, pattern, "group=g", &none);
+    }
+    bus_end(creator);
+    bus = open_quiet();
+    struct cost beside = cost_of_event(bus, NULL);
+    ck_assert_int_le(beside.commands, alone.commands + 1);
+    ck_assert_int_le(beside.bytes, alone.bytes + 100);
+    bus_end(bus);
+    server_free(server);
+    recorder_fini(&none);
+}
+END_TEST
+
+START_TEST(a_pattern_job_takes_few_commands)
+{
+    struct recorder jobs;
+    recorder_init(&jobs);
+    server = server_start(NULL);
+    evbus *member = open_quiet();
+    join(member, "order.*", "group=g", &jobs);
+    evbus *bus = open_quiet();
+    ck_assert_int_le(cost_of_event(bus, &jobs).commands, 26);
+    bus_end(bus);
+    bus_end(member);
+    server_free(server);
+    recorder_fini(&jobs);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("cost of groups");
+    TCase *loops = tcase_create("unrelated");
+    suite_set_timeout(loops, 120);
+    tcase_add_loop_test(loops, unrelated_groups_cost_one_command, 0,
+                        (int)(sizeof unrelated / sizeof *unrelated));
+    suite_add_tcase(suite, loops);
+    suite_add(suite, "pattern_job", a_pattern_job_takes_few_commands, 120);
+    return suite_run(suite, argc, argv);
+}
