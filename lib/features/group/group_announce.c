@@ -351,8 +351,9 @@ static void call_member(struct evb_group *group)
     if (group->feed)
         EVB_WORDS(&args.keys, group->feed->line, keys[EVB_KEY_STATE], group->feed->state);
     EVB_WORDS(&args.values, name->channel, name->group, lifetime, wire->control,
-              EVB_NUMBER(beats_ms + 60000), wire->consumer, newest, group->feed ? "pattern" : "",
-              group->announce.has_new_loss ? "1" : "0");
+              EVB_NUMBER(beats_ms + 60000), wire->consumer, newest, group->feed ? "pattern" : "");
+    bool is_notified = evb_group_stands(group) && !evb_redis_groups(group->all->redis)->deaf;
+    evb_words_printf(&args.values, "%d%s", group->announce.has_new_loss, is_notified ? "" : "?");
     group->announce.has_new_loss = false;
     if (evb_stream_is_on(wire->stream))
         add_history(group, &args);

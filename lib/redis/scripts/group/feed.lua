@@ -40,7 +40,7 @@ local function list_group()
   local head = string.match(pattern, '^glob:([^*?[\\]*)') or string.match(pattern, '^[^*>]*')
   local item = string.gsub(table.concat({name, prefix .. head, prefix, pattern}, '\t'), '=', '\1') .. '\n'
   local list = redis.call('HGET', registry, '(patterns)') or ''
-  if not string.find('\n' .. list, '\n' .. item, 1, true) then
+  if string.sub(list, 1, #item) ~= item and not string.find(list, '\n' .. item, 1, true) then
     if select(2, string.gsub(list, '\n', '')) >= 256 or string.find(prefix, '%c') then return false end
     redis.call('HSET', registry, '(patterns)', list .. item)
     redis.pcall(publish, publishers, '')

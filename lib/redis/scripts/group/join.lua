@@ -5,7 +5,8 @@
 --        state, unless the group has a pattern, and its stream
 -- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
 --        the member's own stream (ms), the member's name, the newest entry that it knows of or "" (no
---        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call. If it has a history:
+--        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call or 0, followed by
+--        "?" if it may have missed the notice of a purge. If it has a history:
 --        the epoch of the one in which it last saw the group or "", the position after which a new group starts
 --        or "", 1 if that precedes the subscription, and for a pattern group the channel prefix and its key option
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
@@ -43,6 +44,7 @@ if refusal then return refusal end
 --@include group/includes/consumers.lua
 --@include group/includes/delivered.lua
 --@include group/includes/figures.lua
+--@include group/includes/holders.lua
 --@include includes/permitted.lua
 --@include group/includes/persist.lua
 --@include group/includes/downtime.lua
@@ -62,13 +64,12 @@ end
 
 -- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
 local function register()
-  local groups, till = other_groups(registry, name, channel)
+  local before, till, after = split_row(registry, name, channel)
   if not till then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
   if not till and (start or not known_epoch) then -- else it is refilled
     redis.call('HSET', registry, begun, whole(start and math.min(now, time_of(start)) or now))
   end
-  groups[#groups + 1] = name .. '=' .. whole(end_of_group(till))
-  redis.call('HSET', registry, '', '1', channel, table.concat(groups, ' '))
+  redis.call('HSET', registry, '', '1', channel, before .. whole(end_of_group(till)) .. after)
   return till ~= false
 end
 
@@ -104,15 +105,15 @@ redis.call('PEXPIRE', bell, bell_ttl)
 persist(stream)
 if not existed then redis.call(publish, publishers, channel) end
 mark_alive()
-local delivered, pending = last_delivered(stream)
-local all = pending > 0 and consumers(stream) or {}
+local info, has_loss, lacks_notices = group_info(stream), string.match(ARGV[9] or '0', '^(.)(.*)')
+local delivered, all = info['last-delivered-id'], holders(stream, info, lacks_notices == '?') or {}
 if all.err then return all end
 local copied_ms = string.match(redis.call('HGET', registry, missed) or '', '^(%d+)%S+ %S+ paced')
 local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, known_entry ~= '' and now, copied_ms)
 local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
     redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
 local newest = last_entry and last_entry[1] or delivered
-if ARGV[9] == '1' or gap or existed and not created.err then redis.call('HSET', registry, lost, whole(now)) end
+if has_loss == '1' or gap or existed and not created.err then redis.call('HSET', registry, lost, whole(now)) end
 local is_paused, lost_at = unpack(redis.call('HMGET', registry, paused, lost))
 return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
         is_lost(known_entry, delivered, newest) and known_entry or '0-0',

@@ -40,6 +40,105 @@ START_TEST(an_unrelated_event_leaves_pattern_groups_current)
 }
 END_TEST
 
+/* ---- heartbeats ---- */
+
+#define STREAM REGISTRY ":g:a"
+enum { WAITING = 5 };
+
+static const char *beat(const char *flags)
+{
+    return run(EVB_SCRIPT_MEMBER, "3", REGISTRY, STREAM, "bell", "a", "g", "60000", "control",
+               "90000", "me", "0-0", "", flags, NULL);
+}
+
+/* Each of `count` new jobs goes to the consumer `name`, in which %d stands for the job's number. */
+static void deliver(const char *name, int count)
+{
+    server_command(server, "EVAL %s 1 " STREAM " %s %d",
+                   "for i = 1, ARGV[2] do redis.call('XADD', KEYS[1], '*', 'e', '{}') "
+                   "redis.call('XREADGROUP', 'GROUP', 'evbus', ARGV[1]:format(i), 'STREAMS', "
+                   "KEYS[1], '>') end",
+                   name, count);
+}
+
+/* Counts what a heartbeat allocates in Lua, in bytes: that covers the replies and their parsing. */
+static long long cost_of_beat(void)
+{
+    struct evb_buf text = {0};
+    evb_buf_printf(&text,
+                   "%slocal function beat() %s end collectgarbage('stop') "
+                   "local before = collectgarbage('count') beat() "
+                   "local used = collectgarbage('count') - before collectgarbage('restart') "
+                   "return math.floor(used * 1024)",
+                   scripts.head, evb_script_texts[EVB_SCRIPT_MEMBER]);
+    long long bytes = server_command(
+        server, "EVAL %s 3 " REGISTRY " " STREAM " bell a g 60000 control 90000 me 0-0 %s 0",
+        text.data, "");
+    ck_assert_msg(bytes > 0, "%s", server_error());
+    evb_buf_fini(&text);
+    return bytes;
+}
+
+START_TEST(a_heartbeat_does_not_list_the_members)
+{
+    beat("0");
+    deliver("(retry)", 3);
+    deliver("few%d", 50);
+    long long few = cost_of_beat();
+    deliver("many%d", 1000);
+    ck_assert_int_le(cost_of_beat(), 2 * few);
+}
+END_TEST
+
+START_TEST(a_heartbeat_does_not_parse_the_other_groups)
+{
+    struct evb_buf row = {0};
+    for (int i = 0; i < 1000; i++)
+        evb_buf_printf(&row, "%s%d=1%s", i == 500 ? "g=1 " : "", i, i < 999 ? " " : "");
+    beat("0");
+    long long alone = cost_of_beat();
+    server_command(server, "HSET " REGISTRY " a %s", row.data);
+    ck_assert_int_le(cost_of_beat(), alone + 6 * (long long)row.length);
+    char *now = server_text(server, "HGET " REGISTRY " a"), *own = strstr(now, " g=") + 3;
+    ck_assert_int_eq(strncmp(now, row.data, (size_t)(own - now)), 0);
+    ck_assert_uint_eq(strspn(own, "0123456789"), 13);
+    ck_assert_str_eq(own + 13, row.data + (own - now) + 1);
+    free(now);
+    evb_buf_fini(&row);
+}
+END_TEST
+
+static const struct {
+    int large, retrying, gone, busy;
+} loads[] = {{1, 2, 3, 20}, {1, 2, 3, 100}, {0, 0, 0, 100}, {1, 40, 3, 100}, {40, 2, 40, 100}};
+
+START_TEST(a_large_group_has_exact_figures)
+{
+    int parked = loads[_i].large + loads[_i].retrying + loads[_i].gone;
+    char figures[60];
+    beat("0");
+    deliver("(>1024)", loads[_i].large);
+    deliver("member%d", loads[_i].busy);
+    deliver("(retry)", loads[_i].retrying);
+    deliver("(gone)", loads[_i].gone);
+    for (int i = 0; i < WAITING; i++)
+        server_command(server, "XADD " STREAM " * e {}");
+    snprintf(figures, sizeof figures, " 0-0 %d %d %d %d ", WAITING + parked, loads[_i].busy,
+             loads[_i].retrying, parked + loads[_i].busy);
+    ck_assert_msg(strstr(beat("0"), figures), "%s", story);
+    ck_assert_msg(strstr(beat("0?"), figures), "%s", story);
+}
+END_TEST
+
+START_TEST(a_member_without_notices_learns_of_a_purge)
+{
+    beat("0");
+    deliver("member%d", 100);
+    server_command(server, "XGROUP CREATECONSUMER " STREAM " evbus %s", "(purged 7-7)");
+    ck_assert_msg(strstr(beat("0?"), " 7-7}"), "%s", story);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("redis script groups");
@@ -48,6 +147,10 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, an_outdated_list_is_corrected, 0, (int)EVB_COUNT(changed_lists));
     tcase_add_test(tests, an_unrelated_event_leaves_pattern_groups_current);
+    tcase_add_test(tests, a_heartbeat_does_not_list_the_members);
+    tcase_add_test(tests, a_heartbeat_does_not_parse_the_other_groups);
+    tcase_add_loop_test(tests, a_large_group_has_exact_figures, 0, (int)EVB_COUNT(loads));
+    tcase_add_test(tests, a_member_without_notices_learns_of_a_purge);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }

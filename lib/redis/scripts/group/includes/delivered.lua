@@ -1,5 +1,5 @@
 -- group_info(stream): what XINFO GROUPS reports about the stream's group; {} if there is none.
--- last_delivered(stream): the id of the last entry that the group has read, and the number of its pending entries.
+-- last_delivered(stream): the id of the last entry that the group has read.
 
 local function group_info(stream)
   --@include includes/xinfo.lua
@@ -11,6 +11,5 @@ local function group_info(stream)
 end
 
 local function last_delivered(stream)
-  local info = group_info(stream)
-  return info['last-delivered-id'], info.pending
+  return group_info(stream)['last-delivered-id']
 end

@@ -23,7 +23,7 @@ local function figures(stream, length, all, line, now_ms, copied_ms)
   counts.waiting = length and math.max(0, math.max(length, rows) - counts.in_flight) or -1
   if not now_ms then return counts end
   -- Pending entries are the older ones, and XPENDING does not copy an entry, which may be large.
-  local oldest = counts.pending > 0 and redis.call('XPENDING', stream, 'evbus')[2] or
+  local oldest = counts.pending > 0 and (redis.call('XPENDING', stream, 'evbus', '-', '+', '1')[1] or {})[1] or
       length ~= 0 and (redis.call('XRANGE', stream, '-', '+', 'COUNT', 1)[1] or {})[1]
   counts.age = oldest and math.max(0, now_ms - string.match(oldest, '^%d+')) or 0
   if copied_ms then counts.age = math.max(counts.age, now_ms - copied_ms) end

@@ -20,3 +20,15 @@ local function other_groups(registry, name, channel)
   end
   return others, own_end
 end
+
+-- Returns the channel's row before this group's end, that end or false, and the rest. A registered group is found
+-- without parsing the others.
+local function split_row(registry, name, channel)
+  local row = redis.call('HGET', registry, channel) or ''
+  local _, at = string.find(' ' .. row, ' ' .. name .. '=', 1, true)
+  local till = at and string.match(row, '^%d+', at)
+  if till then return string.sub(row, 1, at - 1), till, string.sub(row, at + #till) end
+  local groups, own_end = other_groups(registry, name, channel)
+  groups[#groups + 1] = name .. '='
+  return table.concat(groups, ' '), own_end, ''
+end
