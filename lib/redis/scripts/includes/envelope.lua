@@ -1,8 +1,8 @@
 -- Reads envelopes that the library has written (event/codec_write.c, event/codec_cloud.c), up to
 -- their data.
 --
--- ordering_key(option, event, event_type): what evb_feed_key() returns for a group with key=option,
---   and how many bytes it has hashed.
+-- ordering_key(option, event, event_type): what evb_feed_key() returns for a group with key=option
+--   (not none), and how many bytes it has hashed.
 -- letter_of(event, event_type): the group that made this dead letter and its pattern, if it has
 --   one. Nil for any other event, even if its type ends in ".dead".
 -- with_type(event, event_type): the envelope with its channel's type, which members of a pattern
@@ -106,14 +106,18 @@ local function attr_text(json, at)
   return text and find(text, '\0', 1, true) and sub(json, at, string_end(json, at)) or text
 end
 
--- A shortcut for an attribute that comes first and is a string without escapes. `at` is the index of the
--- correlation id.
-local function first_attr(event, name, at)
-  local lead, from = '","attrs":{"' .. name .. '":"', find(event, '"', at + 1, true)
-  local value = from + #lead
-  if sub(event, from, value - 1) ~= lead or find(name, '["\\]') then return nil end
-  local text = sub(event, value, find(event, '"', value, true) - 1)
-  return not find(text, '\\', 1, true) and text
+-- A shortcut for key=attr:NAME in the default format, if that attribute comes first and is a string without escapes.
+local leads = {}
+local function first_attr(option, event)
+  local lead = leads[option]
+  if lead == nil then
+    lead = find(option, '^attr:[^"\\]*$') and '","attrs":{"' .. sub(option, 6) .. '":"' or false
+    leads[option] = lead
+  end
+  local _, quote = find(event, ',"correlationId":"', 1, true)
+  if not (lead and quote and find(event, '^","local":%a+,"seq"', 26)) then return nil end
+  local from = find(event, '"', quote + 1, true)
+  if sub(event, from, from + #lead - 1) == lead then return string.match(event, '^([^"\\]*)"', from + #lead) end
 end
 
 -- At the top level, these names are not attributes.
@@ -131,8 +135,6 @@ local function key_text(option, event, event_type)
   local _, colon = find(event, is_cloud and ',"correlationid":' or ',"correlationId":', 1, true)
   if option == 'correlation' then return text_at(event, colon and colon + 1) end
   local name = sub(option, 6)
-  local plain = colon and not is_cloud and first_attr(event, name, colon + 1)
-  if plain then return plain end
   local at = colon and value_end(event, colon + 1) + 1
   local json, attrs = event, field(event, is_cloud and 'evbusattrs' or 'attrs', at)
   if attrs and is_cloud then json, attrs = text_at(event, attrs), 1 end
@@ -156,8 +158,8 @@ end
 
 local hashes = {}
 local function ordering_key(option, event, event_type)
-  if option == 'none' then return '', 0 end
-  local text = key_text(option, event, event_type) or ''
-  hashes[text] = hashes[text] or hash(text)
-  return hashes[text], #text
+  local text = first_attr(option, event) or key_text(option, event, event_type) or ''
+  local key = hashes[text] or hash(text)
+  hashes[text] = key
+  return key, #text
 end

@@ -7,6 +7,28 @@
 #define ROW_B    "b\tp:b.\tp:\tb.*\n"
 #define ROW_C    "c\tp:c.\tp:\tc.*\n"
 
+/* The bytes that a call allocates in Lua: they cover the replies of commands, and their parsing. */
+static long long allocated_by(enum evb_script script, const char *const word[], size_t count)
+{
+    struct evb_buf text = {0}, words = {0};
+    evb_buf_printf(&text,
+                   "%slocal function run() %s end collectgarbage('stop') "
+                   "local before = collectgarbage('count') run() "
+                   "local used = collectgarbage('count') - before collectgarbage('restart') "
+                   "return math.floor(used * 1024)",
+                   scripts.head, evb_script_texts[script]);
+    evb_buf_printf(&words, "*%zu\r\n", 2 + count);
+    evb_script_word(&words, "EVAL", 4);
+    evb_script_word(&words, text.data, text.length);
+    for (size_t i = 0; i < count; i++)
+        evb_script_word(&words, word[i], strlen(word[i]));
+    evb_buf_fini(&text);
+    ck_assert_msg(atoll(send_words(&words)) > 0, "%s", story);
+    return atoll(story);
+}
+
+/* ---- publishing ---- */
+
 /* What a publisher says after it has found no group for "c.x" in the list ROW_A ROW_B. */
 #define NONE_MATCHES "0 28\n" ROW_B
 
@@ -40,6 +62,34 @@ START_TEST(an_unrelated_event_leaves_pattern_groups_current)
 }
 END_TEST
 
+#define TAIL ":{0}:a:p:a.*"
+enum { JOBS = 1000 };
+
+static long long cost_of_job(const char *channel, const char *mark)
+{
+    const char *word[15 + 2 * JOBS] = {"8",          "s",         "t",         mark, "l", REGISTRY,
+                                       "group" TAIL, "feed" TAIL, "line" TAIL, "0",  "1", "0",
+                                       "60000",      "100000",    "100000000"};
+    for (int i = 0; i < JOBS; i++) {
+        word[15 + 2 * i] = channel;
+        word[16 + 2 * i] =
+            "{\"node\":\"aaaaaaaaaaaaaaaa\",\"local\":true,\"seq\":1,\"type\":\"a.x\","
+            "\"correlationId\":\"1\",\"attrs\":{\"k\":\"1\"}";
+    }
+    return allocated_by(EVB_SCRIPT_APPEND, word, EVB_COUNT(word)) / JOBS;
+}
+
+/* The row has 32 digits and the envelope, which has some 130 bytes with its position. */
+START_TEST(an_ordered_job_allocates_little_besides_its_row_in_the_line)
+{
+    server_command(server, "HSET " REGISTRY " %s 1 (patterns) %s p:a.* a=1", "", ROW_A);
+    server_command(server, "HSET feed" TAIL " at 0-0 key attr:k");
+    long long job = cost_of_job("p:a.x", "m1"), event = cost_of_job("p:b.x", "m2");
+    ck_assert_int_eq(server_command(server, "ZCARD line" TAIL), JOBS);
+    ck_assert_int_le(job, event + 450);
+}
+END_TEST
+
 /* ---- heartbeats ---- */
 
 #define STREAM REGISTRY ":g:a"
@@ -61,22 +111,11 @@ static void deliver(const char *name, int count)
                    name, count);
 }
 
-/* Counts what a heartbeat allocates in Lua, in bytes: that covers the replies and their parsing. */
 static long long cost_of_beat(void)
 {
-    struct evb_buf text = {0};
-    evb_buf_printf(&text,
-                   "%slocal function beat() %s end collectgarbage('stop') "
-                   "local before = collectgarbage('count') beat() "
-                   "local used = collectgarbage('count') - before collectgarbage('restart') "
-                   "return math.floor(used * 1024)",
-                   scripts.head, evb_script_texts[EVB_SCRIPT_MEMBER]);
-    long long bytes = server_command(
-        server, "EVAL %s 3 " REGISTRY " " STREAM " bell a g 60000 control 90000 me 0-0 %s 0",
-        text.data, "");
-    ck_assert_msg(bytes > 0, "%s", server_error());
-    evb_buf_fini(&text);
-    return bytes;
+    const char *word[] = {"3",       REGISTRY, STREAM, "bell", "a", "g", "60000",
+                          "control", "90000",  "me",   "0-0",  "",  "0"};
+    return allocated_by(EVB_SCRIPT_MEMBER, word, EVB_COUNT(word));
 }
 
 START_TEST(a_heartbeat_does_not_list_the_members)
@@ -147,6 +186,7 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, an_outdated_list_is_corrected, 0, (int)EVB_COUNT(changed_lists));
     tcase_add_test(tests, an_unrelated_event_leaves_pattern_groups_current);
+    tcase_add_test(tests, an_ordered_job_allocates_little_besides_its_row_in_the_line);
     tcase_add_test(tests, a_heartbeat_does_not_list_the_members);
     tcase_add_test(tests, a_heartbeat_does_not_parse_the_other_groups);
     tcase_add_loop_test(tests, a_large_group_has_exact_figures, 0, (int)EVB_COUNT(loads));

@@ -124,7 +124,7 @@ local at, room, waiting, newest_copy = nil, math.huge, nil, nil
 local function add_job(from_channel, job)
   if room <= 0 or waiting and waiting * #job[2] > WINDOW_BYTES then return false end
   if group then
-    budget = budget - 2048 - 48 * deliver(group, from_channel, {job})
+    budget = budget - 2048 - 48 * deliver_all(group, from_channel, {job})
   else
     newest_copy = redis.call('XADD', stream, '*', 'e', job[2])
     budget = budget - 512

@@ -6,7 +6,7 @@
 --
 -- `stream`, `last`, `large` and `from` (fanned_from) are those of the history.
 --
---@reads deliver, from, is_after, is_current, large, last, matches, move, now, number_of, save_group, split
+--@reads deliver_all, from, is_after, is_current, large, last, matches, move, now, number_of, save_group, split
 --@reads stream, unfold
 
 --@include includes/budget.lua
@@ -30,7 +30,7 @@ local function take(group, entry)
   budget = budget - 512 - #event
   if not matches(group.prefix, group.pattern, channel) then return move(group, id) end
   local events = size and unfold(id, event, ms == at_ms and at_n + 1 or 0, n) or {{id, event}}
-  if events[1] then budget = budget - 4096 * #events - 48 * deliver(group, channel, events) end
+  if events[1] then budget = budget - 4096 * #events - 48 * deliver_all(group, channel, events) end
   return true
 end
 

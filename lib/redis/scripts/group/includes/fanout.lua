@@ -4,7 +4,8 @@
 -- a matching group are not declared, or a table with
 --   groups                         channel -> the groups that match it (patterns.lua)
 --   start(from, last, now, full)   after the first write; `from` is the result of fanned_from()
---   give(channel, event, at, size) for each message that gets a position
+--   give(channel, event, at, number, size)
+--                                  for each message that gets a position, `at`, with this number
 --   save()                         saves the groups' positions, and returns whether all were saved
 -- A group that is not current, or that Redis refuses an event for, is left to refill.lua.
 -- One with a backlog limit catches up here first, because the limit counts only what the group has.
@@ -42,12 +43,18 @@ local function fan_out(registry, list, channels, declared)
     end
   end
 
-  function fan.give(channel, event, at, size)
-    local events
-    for _, group in ipairs(fan.groups[channel]) do
-      events = events or size > 1 and unfold(at, event, 0, math.huge) or {{at, event}}
-      group.is_current = group.is_current and pcall(deliver, group, channel, events)
-      group.changed, group.skipped = true, group.is_current and '0-0' or at
+  function fan.give(channel, event, at, number, size)
+    local groups = fan.groups[channel]
+    local events = size > 1 and groups[1] and unfold(at, event, 0, math.huge)
+    for i = 1, #groups do
+      local group = groups[i]
+      local is_given = group.is_current
+      if events then
+        is_given = is_given and pcall(deliver_all, group, channel, events)
+      else
+        is_given = is_given and pcall(deliver, group, channel, at, event, number)
+      end
+      group.is_current, group.changed, group.skipped = is_given, true, is_given and '0-0' or at
     end
   end
 

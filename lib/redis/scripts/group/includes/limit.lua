@@ -1,17 +1,17 @@
 -- The part of append.lua that enforces backlog limits (control.lua).
 --
--- limit_of(key): the limit of the group with this stream, or false.
+-- limit_of(key): the limit of the group with this stream, or false. `has_limits` says whether it has found any.
 -- over_limit(keys, patterns, events): why a group cannot take `events` more events, or nil. `keys` are the streams of
 -- groups, and `patterns` is a list of pattern groups or nil.
 --
 --@reads KEYS
 
-local limits = {}
+local limits, has_limits = {}, false
 local function limit_of(key)
   local most = limits[key]
   if most == nil then
     most = tonumber((redis.pcall('HGET', KEYS[5], '(limit) ' .. string.sub(key, #KEYS[5] + 2)))) or false
-    limits[key] = most
+    limits[key], has_limits = most, has_limits or most
   end
   return most
 end

@@ -46,20 +46,30 @@ local function wants(group, event, event_type)
       string.sub(event_type, -15) ~= '.dead.dead.dead' and (name ~= group.name or pattern ~= group.pattern)
 end
 
--- Gives the group the events of one message of a matching channel, {position, envelope} each. Raises
--- an error if Redis refuses one. Returns the length of their keys' texts.
-local function deliver(group, channel, events)
-  local event_type, moved = string.sub(channel, #group.prefix + 1), {at = group.at, base = group.base}
-  local before, hashed = move(moved, events[1][1]) - 1, 0
-  local has_type = with_type(events[1][2], event_type) == events[1][2] -- a bundle has only one
-  for i = 1, #events do
-    local event = has_type and events[i][2] or with_type(events[i][2], event_type)
-    if wants(group, event, event_type) then
-      local key, length = ordering_key(group.key, event, event_type)
-      give(group.stream, group.line, key, event, before + i)
-      hashed = hashed + length
-    end
-    group.at, group.base = events[i][1], moved.base
+-- Gives the group an event of a matching channel; `number` is that of its position. Raises an error if Redis refuses
+-- it. Returns the length of its key's text.
+local function deliver(group, channel, position, event, number)
+  if channel ~= group.last_channel then
+    local event_type = string.sub(channel, #group.prefix + 1)
+    group.last_channel, group.event_type, group.type_member = channel, event_type, ',"type":"' .. event_type .. '"'
+    group.may_be_letter = string.sub(channel, -5) == '.dead'
   end
+  local event_type, before = group.event_type, group.numbered == group.at and group.number or number_of(group.at)
+  local base, key, length = number <= before and group.base + before or group.base, '', 0 -- as move() does
+  if find(event, ',"type":', 1, true) ~= find(event, group.type_member, 1, true) then
+    event = with_type(event, event_type)
+  end
+  if not group.may_be_letter or wants(group, event, event_type) then
+    if group.key ~= 'none' then key, length = ordering_key(group.key, event, event_type) end
+    give(group.stream, group.line, key, event, base + number)
+  end
+  group.at, group.base, group.numbered, group.number = position, base, position, number
+  return length
+end
+
+-- The same for the consecutive events of one message, {position, envelope} each.
+local function deliver_all(group, channel, events)
+  local before, hashed = number_of(events[1][1]) - 1, 0
+  for i = 1, #events do hashed = hashed + deliver(group, channel, events[i][1], events[i][2], before + i) end
   return hashed
 end

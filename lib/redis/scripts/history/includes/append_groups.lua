@@ -23,9 +23,12 @@ local function find_streams(channel, row, declared, undeclared)
 end
 
 -- Returns an error reply if a backlog limit refuses `count` events of a message with these tags.
+local unlimited = {} -- the channels whose groups have no limit
 local function refusal(channel, count, tag)
-  if tag and (tag.exempt or tag.settling) then return nil end
-  local why = over_limit(streams_of[channel], fan and not (tag and tag.unstored) and fan.groups[channel], count)
+  if unlimited[channel] or tag and (tag.exempt or tag.settling) then return nil end
+  local is_stored = not (tag and tag.unstored)
+  local why = over_limit(streams_of[channel], fan and is_stored and fan.groups[channel], count)
+  unlimited[channel] = is_stored and not has_limits
   return why and {err = why}
 end
 
@@ -41,7 +44,7 @@ local function start(fanned, last, now, is_full)
 end
 
 -- Returns `receivers` plus the number of groups that got the message, and the error if a group did not.
-local function give_message(channel, event, position, size, is_stored, receivers)
+local function give_message(channel, event, position, number, size, is_stored, receivers)
   local keys, jobs, missed = streams_of[channel], nil, nil
   if size > 1 and keys[1] then
     --@include includes/unfold.lua
@@ -60,7 +63,7 @@ local function give_message(channel, event, position, size, is_stored, receivers
       receivers = receivers + 1
     end
   end
-  if fan and is_stored then fan.give(channel, event, position, size) end
+  if fan and is_stored then fan.give(channel, event, position, number, size) end
   return receivers, missed
 end
 

@@ -46,7 +46,7 @@ for i = 1, messages do
   if is_published then
     local receivers = pattern_channel and call(publish, pattern_channel, channel .. '\n' .. event)
     if receivers and type(receivers) == 'number' then result = result + receivers end
-    if groups then result, missed = groups.give(channel, event, position, size, stores, result) end
+    if groups then result, missed = groups.give(channel, event, position, n + size, size, stores, result) end
 
     local added = stores and (size == 1 and call('XADD', stream, position, 'c', channel, 'e', event) or
         call('XADD', stream, position, 'c', channel, 'e', event, 'k', size))
