@@ -147,6 +147,14 @@ START_TEST(a_heartbeat_does_not_parse_the_other_groups)
 }
 END_TEST
 
+START_TEST(the_registry_is_not_searched_linearly)
+{
+    beat("0");
+    ck_assert_str_eq(ask("OBJECT ENCODING %s", REGISTRY), "hashtable");
+    ck_assert_uint_eq(strlen(ask("HGET " REGISTRY " %s", "(seen)")), 13);
+}
+END_TEST
+
 static const struct {
     int large, retrying, gone, busy;
 } loads[] = {{1, 2, 3, 20}, {1, 2, 3, 100}, {0, 0, 0, 100}, {1, 40, 3, 100}, {40, 2, 40, 100}};
@@ -189,6 +197,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, an_ordered_job_allocates_little_besides_its_row_in_the_line);
     tcase_add_test(tests, a_heartbeat_does_not_list_the_members);
     tcase_add_test(tests, a_heartbeat_does_not_parse_the_other_groups);
+    tcase_add_test(tests, the_registry_is_not_searched_linearly);
     tcase_add_loop_test(tests, a_large_group_has_exact_figures, 0, (int)EVB_COUNT(loads));
     tcase_add_test(tests, a_member_without_notices_learns_of_a_purge);
     suite_add_tcase(suite, tests);

@@ -22,5 +22,6 @@ local function discount_downtime(registry, longest)
     for name, till in groups_in(row) do postponed[#postponed + 1] = name .. '=' .. whole(till + pause) end
     if postponed[1] then redis.call('HSET', registry, channel, table.concat(postponed, ' ')) end
   end
-  redis.call('HSET', registry, '(seen)', whole(now))
+  -- Redis searches a hash of up to 512 fields linearly, unless it has had a value of more than 64 bytes.
+  redis.call('HSET', registry, '(seen)', string.format('%065.0f', now), '(seen)', whole(now))
 end
