@@ -62,14 +62,15 @@ START_TEST(an_unrelated_event_leaves_pattern_groups_current)
 }
 END_TEST
 
-#define TAIL ":{0}:a:p:a.*"
+#define JOB_STREAM "group:{0}:a:p:a.*"
+#define FEED       "feed:{0}:a:p:a.*"
+#define LINE       "line:{0}:a:p:a.*"
 enum { JOBS = 1000 };
 
 static long long cost_of_job(const char *channel, const char *mark)
 {
-    const char *word[15 + 2 * JOBS] = {"8",          "s",         "t",         mark, "l", REGISTRY,
-                                       "group" TAIL, "feed" TAIL, "line" TAIL, "0",  "1", "0",
-                                       "60000",      "100000",    "100000000"};
+    const char *word[15 + 2 * JOBS] = {"8",  "s", "t", mark, "l",     REGISTRY, JOB_STREAM, FEED,
+                                       LINE, "0", "1", "0",  "60000", "100000", "100000000"};
     for (int i = 0; i < JOBS; i++) {
         word[15 + 2 * i] = channel;
         word[16 + 2 * i] =
@@ -83,16 +84,16 @@ static long long cost_of_job(const char *channel, const char *mark)
 START_TEST(an_ordered_job_allocates_little_besides_its_row_in_the_line)
 {
     server_command(server, "HSET " REGISTRY " %s 1 (patterns) %s p:a.* a=1", "", ROW_A);
-    server_command(server, "HSET feed" TAIL " at 0-0 key attr:k");
+    server_command(server, "HSET " FEED " at 0-0 key attr:k");
     long long job = cost_of_job("p:a.x", "m1"), event = cost_of_job("p:b.x", "m2");
-    ck_assert_int_eq(server_command(server, "ZCARD line" TAIL), JOBS);
+    ck_assert_int_eq(server_command(server, "ZCARD " LINE), JOBS);
     ck_assert_int_le(job, event + 450);
 }
 END_TEST
 
 /* ---- heartbeats ---- */
 
-#define STREAM REGISTRY ":g:a"
+#define STREAM "group:{0}:g:a"
 enum { WAITING = 5 };
 
 static const char *beat(const char *flags)
