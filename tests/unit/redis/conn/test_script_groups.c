@@ -1,0 +1,206 @@
+/* test_script_groups.c - the shortcuts that keep scripts cheap beside many groups and members. */
+#include "base/list.h"
+#include "fixtures/script.h"
+
+#define REGISTRY "group:{0}"
+#define ROW_A    "a\tp:a.\tp:\ta.*\n"
+#define ROW_B    "b\tp:b.\tp:\tb.*\n"
+#define ROW_C    "c\tp:c.\tp:\tc.*\n"
+
+/* The bytes that a call allocates in Lua: they cover the replies of commands, and their parsing. */
+static long long allocated_by(enum evb_script script, const char *const word[], size_t count)
+{
+    struct evb_buf text = {0}, words = {0};
+    evb_buf_printf(&text,
+                   "%slocal function run() %s end collectgarbage('stop') "
+                   "local before = collectgarbage('count') run() "
+                   "local used = collectgarbage('count') - before collectgarbage('restart') "
+                   "return math.floor(used * 1024)",
+                   scripts.head, evb_script_texts[script]);
+    evb_buf_printf(&words, "*%zu\r\n", 2 + count);
+    evb_script_word(&words, "EVAL", 4);
+    evb_script_word(&words, text.data, text.length);
+    for (size_t i = 0; i < count; i++)
+        evb_script_word(&words, word[i], strlen(word[i]));
+    evb_buf_fini(&text);
+    ck_assert_msg(atoll(send_words(&words)) > 0, "%s", story);
+    return atoll(story);
+}
+
+/* ---- publishing ---- */
+
+/* What a publisher says after it has found no group for "c.x" in the list ROW_A ROW_B. */
+#define NONE_MATCHES "0 28\n" ROW_B
+
+static const char *const changed_lists[] = {
+    ROW_A ROW_B ROW_C, ROW_B ROW_C, ROW_A ROW_C, ROW_C ROW_A ROW_B, ROW_C,
+};
+
+static const char *append_beside(const char *list)
+{
+    server_command(server, "HSET " REGISTRY " %s 1 (patterns) %s", "", list);
+    return run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", REGISTRY, "0", "1", NONE_MATCHES,
+               "60000", "100", "1000000", "p:c.x", "{", NULL);
+}
+
+START_TEST(an_outdated_list_is_corrected)
+{
+    ck_assert_int_eq(strlen(ROW_A ROW_B), 28);
+    ck_assert_msg(strstr(append_beside(changed_lists[_i]), "{GROUPS (patterns) "), "%s", story);
+    ck_assert_ptr_nonnull(strstr(story, changed_lists[_i]));
+    ck_assert_int_eq(server_command(server, "XLEN s"), 0);
+}
+END_TEST
+
+START_TEST(an_unrelated_event_leaves_pattern_groups_current)
+{
+    char fanned[80];
+    append_beside(ROW_A ROW_B);
+    snprintf(fanned, sizeof fanned, "0-0 %.60s", ask("HGET t %s", "last"));
+    ck_assert_int_eq(server_command(server, "XLEN s"), 1);
+    ck_assert_str_eq(ask("HGET t %s", "fanned"), fanned);
+}
+END_TEST
+
+#define JOB_STREAM "group:{0}:a:p:a.*"
+#define FEED       "feed:{0}:a:p:a.*"
+#define LINE       "line:{0}:a:p:a.*"
+enum { JOBS = 1000 };
+
+static long long cost_of_job(const char *channel, const char *mark)
+{
+    const char *word[15 + 2 * JOBS] = {"8",  "s", "t", mark, "l",     REGISTRY, JOB_STREAM, FEED,
+                                       LINE, "0", "1", "0",  "60000", "100000", "100000000"};
+    for (int i = 0; i < JOBS; i++) {
+        word[15 + 2 * i] = channel;
+        word[16 + 2 * i] =
+            "{\"node\":\"aaaaaaaaaaaaaaaa\",\"local\":true,\"seq\":1,\"type\":\"a.x\","
+            "\"correlationId\":\"1\",\"attrs\":{\"k\":\"1\"}";
+    }
+    return allocated_by(EVB_SCRIPT_APPEND, word, EVB_COUNT(word)) / JOBS;
+}
+
+/* The row has 32 digits and the envelope, which has some 130 bytes with its position. */
+START_TEST(an_ordered_job_allocates_little_besides_its_row_in_the_line)
+{
+    server_command(server, "HSET " REGISTRY " %s 1 (patterns) %s p:a.* a=1", "", ROW_A);
+    server_command(server, "HSET " FEED " at 0-0 key attr:k");
+    long long job = cost_of_job("p:a.x", "m1"), event = cost_of_job("p:b.x", "m2");
+    ck_assert_int_eq(server_command(server, "ZCARD " LINE), JOBS);
+    ck_assert_int_le(job, event + 450);
+}
+END_TEST
+
+/* ---- heartbeats ---- */
+
+#define STREAM "group:{0}:g:a"
+enum { WAITING = 5 };
+
+static const char *beat(const char *flags)
+{
+    return run(EVB_SCRIPT_MEMBER, "3", REGISTRY, STREAM, "bell", "a", "g", "60000", "control",
+               "90000", "me", "0-0", "", flags, NULL);
+}
+
+/* Each of `count` new jobs goes to the consumer `name`, in which %d stands for the job's number. */
+static void deliver(const char *name, int count)
+{
+    server_command(server, "EVAL %s 1 " STREAM " %s %d",
+                   "for i = 1, ARGV[2] do redis.call('XADD', KEYS[1], '*', 'e', '{}') "
+                   "redis.call('XREADGROUP', 'GROUP', 'evbus', ARGV[1]:format(i), 'STREAMS', "
+                   "KEYS[1], '>') end",
+                   name, count);
+}
+
+static long long cost_of_beat(void)
+{
+    const char *word[] = {"3",       REGISTRY, STREAM, "bell", "a", "g", "60000",
+                          "control", "90000",  "me",   "0-0",  "",  "0"};
+    return allocated_by(EVB_SCRIPT_MEMBER, word, EVB_COUNT(word));
+}
+
+START_TEST(a_heartbeat_does_not_list_the_members)
+{
+    beat("0");
+    deliver("(retry)", 3);
+    deliver("few%d", 50);
+    long long few = cost_of_beat();
+    deliver("many%d", 1000);
+    ck_assert_int_le(cost_of_beat(), 2 * few);
+}
+END_TEST
+
+START_TEST(a_heartbeat_does_not_parse_the_other_groups)
+{
+    struct evb_buf row = {0};
+    for (int i = 0; i < 1000; i++)
+        evb_buf_printf(&row, "%s%d=1%s", i == 500 ? "g=1 " : "", i, i < 999 ? " " : "");
+    beat("0");
+    long long alone = cost_of_beat();
+    server_command(server, "HSET " REGISTRY " a %s", row.data);
+    ck_assert_int_le(cost_of_beat(), alone + 6 * (long long)row.length);
+    char *now = server_text(server, "HGET " REGISTRY " a"), *own = strstr(now, " g=") + 3;
+    ck_assert_int_eq(strncmp(now, row.data, (size_t)(own - now)), 0);
+    ck_assert_uint_eq(strspn(own, "0123456789"), 13);
+    ck_assert_str_eq(own + 13, row.data + (own - now) + 1);
+    free(now);
+    evb_buf_fini(&row);
+}
+END_TEST
+
+START_TEST(the_registry_is_not_searched_linearly)
+{
+    beat("0");
+    ck_assert_str_eq(ask("OBJECT ENCODING %s", REGISTRY), "hashtable");
+    ck_assert_uint_eq(strlen(ask("HGET " REGISTRY " %s", "(seen)")), 13);
+}
+END_TEST
+
+static const struct {
+    int large, retrying, gone, busy;
+} loads[] = {{1, 2, 3, 20}, {1, 2, 3, 100}, {0, 0, 0, 100}, {1, 40, 3, 100}, {40, 2, 40, 100}};
+
+START_TEST(a_large_group_has_exact_figures)
+{
+    int parked = loads[_i].large + loads[_i].retrying + loads[_i].gone;
+    char figures[60];
+    beat("0");
+    deliver("(>1024)", loads[_i].large);
+    deliver("member%d", loads[_i].busy);
+    deliver("(retry)", loads[_i].retrying);
+    deliver("(gone)", loads[_i].gone);
+    for (int i = 0; i < WAITING; i++)
+        server_command(server, "XADD " STREAM " * e {}");
+    snprintf(figures, sizeof figures, " 0-0 %d %d %d %d ", WAITING + parked, loads[_i].busy,
+             loads[_i].retrying, parked + loads[_i].busy);
+    ck_assert_msg(strstr(beat("0"), figures), "%s", story);
+    ck_assert_msg(strstr(beat("0?"), figures), "%s", story);
+}
+END_TEST
+
+START_TEST(a_member_without_notices_learns_of_a_purge)
+{
+    beat("0");
+    deliver("member%d", 100);
+    server_command(server, "XGROUP CREATECONSUMER " STREAM " evbus %s", "(purged 7-7)");
+    ck_assert_msg(strstr(beat("0?"), " 7-7}"), "%s", story);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("redis script groups");
+    TCase *tests = tcase_create("groups");
+    suite_set_timeout(tests, 120);
+    tcase_add_checked_fixture(tests, setup, teardown);
+    tcase_add_loop_test(tests, an_outdated_list_is_corrected, 0, (int)EVB_COUNT(changed_lists));
+    tcase_add_test(tests, an_unrelated_event_leaves_pattern_groups_current);
+    tcase_add_test(tests, an_ordered_job_allocates_little_besides_its_row_in_the_line);
+    tcase_add_test(tests, a_heartbeat_does_not_list_the_members);
+    tcase_add_test(tests, a_heartbeat_does_not_parse_the_other_groups);
+    tcase_add_test(tests, the_registry_is_not_searched_linearly);
+    tcase_add_loop_test(tests, a_large_group_has_exact_figures, 0, (int)EVB_COUNT(loads));
+    tcase_add_test(tests, a_member_without_notices_learns_of_a_purge);
+    suite_add_tcase(suite, tests);
+    return suite_run(suite, argc, argv);
+}
