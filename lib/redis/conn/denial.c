@@ -42,10 +42,14 @@ static bool add_keys(struct evb_buf *out, const char *words)
 /* The first line of a script is the head of script.c. "": there is no such line. */
 static const char *line_of(enum evb_script script, long number)
 {
-    const char *line = number > 1 ? evb_script_texts[script] : "";
-    for (; number > 2 && *line; number--)
-        line += strcspn(line, "\n") + 1;
-    return line;
+    const char *part;
+    for (size_t i = 0; (part = evb_script_part(script, i)); i++) {
+        for (const char *line = part; *line; line += strcspn(line, "\n") + 1) {
+            if (number-- == 2)
+                return line;
+        }
+    }
+    return "";
 }
 
 static const char *add_lower_case(struct evb_buf *out, const char *name)

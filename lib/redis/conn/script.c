@@ -20,11 +20,13 @@ void evb_scripts_name_master(struct evb_scripts *all, const char *id)
 const char *evb_script_digest(struct evb_scripts *all, enum evb_script script)
 {
     struct evb_sha1 sha;
+    const char *part;
     if (all->digest[script][0])
         return all->digest[script];
     evb_sha1_init(&sha);
     evb_sha1_add(&sha, all->head, strlen(all->head));
-    evb_sha1_add(&sha, evb_script_texts[script], strlen(evb_script_texts[script]));
+    for (size_t i = 0; (part = evb_script_part(script, i)); i++)
+        evb_sha1_add(&sha, part, strlen(part));
     evb_sha1_end(&sha, all->digest[script]);
     return all->digest[script];
 }
@@ -76,8 +78,13 @@ void evb_script_begin(struct evb_scripts *all, struct evb_buf *out, enum evb_scr
         evb_script_word(out, evb_script_digest(all, script), EVB_SHA1_TEXT - 1);
         return;
     }
-    put_length(out, '$', strlen(all->head) + strlen(evb_script_texts[script]));
+    const char *part;
+    size_t length = strlen(all->head);
+    for (size_t i = 0; (part = evb_script_part(script, i)); i++)
+        length += strlen(part);
+    put_length(out, '$', length);
     evb_buf_text(out, all->head);
-    evb_buf_text(out, evb_script_texts[script]);
+    for (size_t i = 0; (part = evb_script_part(script, i)); i++)
+        evb_buf_text(out, part);
     evb_buf_text(out, "\r\n");
 }

@@ -81,6 +81,8 @@ void evb_script_number(struct evb_buf *out, int64_t number);
 #define EVB_NUMBER(number) evb_number_text((char[24]){0}, number)
 const char *evb_number_text(char out[24], int64_t number);
 
-extern const char *const evb_script_texts[EVB_SCRIPTS]; /* made by embed.awk */
+/* The text of a script after its head, in parts of whole lines; NULL follows the last one. Scripts
+ * share the parts of the files that they include. Made by embed.awk. */
+const char *evb_script_part(enum evb_script script, size_t index);
 
 #endif

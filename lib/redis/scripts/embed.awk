@@ -1,6 +1,7 @@
 # Makes the C file that holds the scripts. Each row of enum evb_script names its file in a comment. A line
 # "--@include FILE" stands for that file. Comments on lines of their own, indentation and empty lines are not sent to
-# Redis. An index such as [JOB.key] becomes the number that BEGIN gives it.
+# Redis. An index such as [JOB.key] becomes the number that BEGIN gives it. Each file is stored once, as the parts
+# between its includes; a script is a list of part numbers, which unlike pointers need no relocation.
 # usage: awk [-v first=FILE.lua] -f lib/redis/scripts/embed.awk lib/redis/conn/script.h >scripts.c
 # first: stands before each script (tests)
 function layout(structure, names,    list, i) {
@@ -18,14 +19,25 @@ function resolve(file, line,    name) {
     }
     return line
 }
-function add(file,    line, found) {
+function store(text) {
+    if (text == "")
+        return ""
+    printf "(%s),\n", text
+    return ++stored ", "
+}
+# Returns the numbers of the file's parts, with those of its includes.
+function parts_of(file,    line, found, text, list) {
+    if (file in parts)
+        return parts[file]
     while ((found = (getline line <file)) > 0) {
         sub(/^[ \t]+/, "", line)
         if (sub(/^--@include +/, "", line)) {
-            add(folder line)
+            list = list store(text)
+            list = list parts_of(folder line)
+            text = ""
         } else if (line != "" && line !~ /^--/) {
             gsub(/["\\]/, "\\\\&", line)
-            printf "\n\"%s\\n\"", resolve(file, line)
+            text = text "\n\"" resolve(file, line) "\\n\""
         }
     }
     close(file)
@@ -33,6 +45,9 @@ function add(file,    line, found) {
         print file ": cannot be read" >"/dev/stderr"
         exit 1
     }
+    list = list store(text)
+    parts[file] = list
+    return list
 }
 BEGIN {
     # A stream entry is {id, {name, value, ...}}; the stored names are in parentheses here. Released versions read
@@ -43,13 +58,15 @@ BEGIN {
     layout("INBOX", "(c) channel (e) event") # scheduled events of version 0.1.0
     layout("STATE", "last added count bundled") # the HMGET of append_history.lua
     folder = "lib/redis/scripts/"
-    print "#include \"redis/conn/script.h\"\nconst char *const evb_script_texts[EVB_SCRIPTS] = {"
+    print "#include \"redis/conn/script.h\"\nstatic const char *const parts[] = {NULL,"
 }
 /^    EVB_SCRIPT_[A-Z_]+,/ {
-    printf "[%s] = (", substr($1, 1, length($1) - 1)
-    if (first)
-        add(first)
-    add(folder $3)
-    print "),"
+    numbers = first ? parts_of(first) : ""
+    numbers = numbers parts_of(folder $3)
+    rows = rows "[" substr($1, 1, length($1) - 1) "] = (const uint16_t[]){" numbers "0},\n"
 }
-END { print "};" }
+END {
+    print "};\nstatic const uint16_t *const scripts[EVB_SCRIPTS] = {\n" rows "};"
+    print "const char *evb_script_part(enum evb_script script, size_t index)"
+    print "{ return parts[scripts[script][index]]; }"
+}

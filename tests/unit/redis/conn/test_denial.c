@@ -47,13 +47,16 @@ START_TEST(many_or_long_keys_become_their_prefix)
 END_TEST
 
 /* As Redis counts it: the head is the first line. */
-static int line_with(enum evb_script script, const char *part)
+static int line_with(enum evb_script script, const char *text)
 {
     int line = 2;
-    const char *end = strstr(evb_script_texts[script], part);
-    ck_assert_ptr_nonnull(end);
-    for (const char *at = evb_script_texts[script]; at < end; at++)
-        line += *at == '\n';
+    const char *part, *found = NULL;
+    for (size_t i = 0; !found && (part = evb_script_part(script, i)); i++) {
+        found = strstr(part, text);
+        for (const char *at = part; *at && at != found; at++)
+            line += *at == '\n';
+    }
+    ck_assert_ptr_nonnull(found);
     return line;
 }
 

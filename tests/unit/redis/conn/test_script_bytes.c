@@ -22,7 +22,11 @@ static int reply_length(enum evb_script script, const char *keys, const char *ar
     evb_buf_init(&text);
     evb_buf_printf(&text, "local publish, KEYS, ARGV, master = 'PUBLISH', {%s}, {%s}\n", keys,
                    args);
-    evb_buf_printf(&text, "return #(function() %s end)()", evb_script_texts[script]);
+    evb_buf_text(&text, "return #(function() ");
+    const char *part;
+    for (size_t i = 0; (part = evb_script_part(script, i)); i++)
+        evb_buf_text(&text, part);
+    evb_buf_text(&text, " end)()");
     long long length = server_command(server, "EVAL %s 0", text.data);
     ck_assert_msg(length >= 0, "%s", server_error());
     evb_buf_fini(&text);
