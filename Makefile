@@ -50,6 +50,16 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c poo
 	$(addprefix lib/features/queue/, queue_answer.c queue_log.c)
 # A new feature needs no row above unless another one uses it.
 SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c lib/features/*/*.c))
+# These do no work for each event, so a build with -O2 optimizes them for size.
+COLD_SRC := lib/config/% $(addprefix lib/features/, admin/% dropped/% http/% status/%) \
+	$(addprefix lib/bus/, close.c connect.c health.c interest.c metrics_text.c open.c recover.c report.c rollback.c \
+		simulate.c states.c sub_options.c subscribe.c tell.c watch.c) \
+	$(addprefix lib/redis/conn/, denial.c dns.c fault.c hello.c password_file.c race.c tls_files.c) \
+	$(addprefix lib/redis/topology/, cluster.c cluster_slots.c dialer.c sentinel.c sentinel_link.c) \
+	lib/redis/shard/shard_role.c lib/redis/shard/shard_server.c lib/redis/outbox_file/ring_open.c \
+	$(addprefix lib/features/group/, group_announce.c group_conflict.c group_dead_store.c group_reclaim.c \
+		group_simulation.c) \
+	$(addprefix lib/features/, lease/lease.c replay/bookmark.c replay/replay_final.c replay/replay_last.c)
 
 # A short line a file, none with make -s; V=1 shows the commands.
 say = $(if $V,,@$(if $(findstring s,$(firstword -$(MAKEFLAGS))),,printf '  %-4s %s\n' $1 '$(or $2,$@)'; ))
@@ -85,6 +95,8 @@ HARDEN = $(eval HARDEN := $(if $(findstring sanitize,$(CPPFLAGS) $(CFLAGS)),,$(H
 # gcc's default instruction is slow to start.
 TUNING = $(eval TUNING := $(if $(filter 1,$(TUNE)),$(call takes,-mprfchw) \
 	$(call takes,-mmemset-strategy=vector_loop:512:noalign$(comma)libcall:-1:noalign)))$(TUNING)
+# gcc would move each function's error paths to a section of their own, where they need a second unwind entry.
+LIB_CODE = $(eval LIB_CODE := $(PLATFORM_CODE) $(call takes,-fno-reorder-blocks-and-partition))$(LIB_CODE)
 comma := ,
 # To the compiler the files of lib/ are one program, if it can put that beside the usual form into an object (gcc). It
 # makes libevbus.so of it; the archive has the usual form alone, which every compiler and version of it can link.
@@ -100,8 +112,9 @@ SO_LIBS = $(if $(HIREDIS_INSIDE),$(patsubst -lhiredis,-l:libhiredis.a,$(PKG_LIBS
 JSON_CFLAGS = $(eval JSON_CFLAGS := $(shell $(PKG_CONFIG) --cflags jansson))$(JSON_CFLAGS)
 JSON_LIBS = $(eval JSON_LIBS := $(shell $(PKG_CONFIG) --libs jansson))$(JSON_LIBS)
 STD := -std=c11 -D_GNU_SOURCE -pthread $(PLATFORM_CFLAGS)
-LIB_CFLAGS = $(STD) $(WARN) $(HARDEN) $(TUNING) $(LTO) -fPIC -fvisibility=hidden -Iinclude -iquote lib \
+LIB_CFLAGS = $(STD) $(WARN) $(HARDEN) $(TUNING) $(LTO) $(LIB_CODE) -fPIC -fvisibility=hidden -Iinclude -iquote lib \
 	-DEVB_VERSION='"$(VERSION)"' $(PKG_CFLAGS) $(CPPFLAGS) $(CFLAGS)
+FOR_SIZE = $(if $(filter $(COLD_SRC),$<),$(if $(filter -O2,$(lastword $(filter -O%,$(CFLAGS)))),-Os))
 
 OBJ := $(SRC:%.c=$(B)/%.o) $(B)/gen/scripts.o
 EXAMPLES := $(patsubst examples/%.c,$(B)/%,$(wildcard examples/*.c))
@@ -166,7 +179,7 @@ $(B)/jansson.ok: | $(B)/deps.ok
 
 $(B)/lib/%.o: lib/%.c Makefile $(LIB_SETTINGS) | $(B)/deps.ok
 	@mkdir -p $(@D)
-	$(call say,CC,$<)$(CC) $(LIB_CFLAGS) -MMD -MP -c $< -o $@
+	$(call say,CC,$<)$(CC) $(LIB_CFLAGS) $(FOR_SIZE) -MMD -MP -c $< -o $@
 
 # The scripts that run in Redis become one C file.
 $(B)/gen/scripts.c: lib/redis/scripts/embed.awk lib/redis/conn/script.h Makefile \
@@ -185,7 +198,7 @@ $(B)/libevbus.a: $(OBJ) $(call setting_files,AR OBJCOPY LDFLAGS)
 
 HIREDIS_INSIDE := $(filter static,$(HIREDIS))
 $(B)/$(SO): $(OBJ) lib/libevbus.map $(call setting_files,HIREDIS LDFLAGS)
-	$(call say,LD)$(CC) $(HARDEN) $(LTO) -fPIC $(CFLAGS) $(LIB_LINK) $(LDFLAGS) -o $@ $(OBJ) $(SO_LIBS) -pthread
+	$(call say,LD)$(CC) $(HARDEN) $(LTO) $(LIB_CODE) -fPIC $(CFLAGS) $(LIB_LINK) $(LDFLAGS) -o $@ $(OBJ) $(SO_LIBS) -pthread
 
 $(B)/$(SO_LINK): $(B)/$(SO)
 	@ln -sf $(SO) $(B)/$(SONAME)

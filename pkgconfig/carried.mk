@@ -31,7 +31,7 @@ $(B)/carried/carried.o: pkgconfig/carried.c Makefile $(LIB_SETTINGS) | $(B)/deps
 $(CARRIED)/libevbus.so: $(CARRY:%=$(B)/carried/%.a) $(B)/carried/carried.o $(OBJ) lib/libevbus.map \
 		$(call setting_files,LDFLAGS) | $(CARRY:%=$(CARRIED)/LICENSE.%)
 	@mkdir -p $(@D)
-	$(call say,LD)$(CC) $(HARDEN) $(LTO) -fPIC $(CFLAGS) -g0 -s $(subst $(SONAME),libevbus-carried.so,$(LIB_LINK)) \
+	$(call say,LD)$(CC) $(HARDEN) $(LTO) $(LIB_CODE) -fPIC $(CFLAGS) -g0 -s $(subst $(SONAME),libevbus-carried.so,$(LIB_LINK)) \
 		-Wl,-Bsymbolic $(LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) \
 		$(filter-out $(patsubst %,-l%,$(CARRY:lib%=%)),$(PKG_LIBS)) -pthread
 

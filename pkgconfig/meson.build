@@ -24,7 +24,8 @@ evbus_scripts = custom_target('evbus-scripts',
     check: true).stdout().split())
 
 evbus = static_library('evbus', evbus_sources, evbus_scripts,
-  c_args: ['-D_GNU_SOURCE', '-DEVB_VERSION="@0@"'.format(evbus_version), '-iquote' + evbus_top / 'lib'],
+  c_args: ['-D_GNU_SOURCE', '-DEVB_VERSION="@0@"'.format(evbus_version), '-iquote' + evbus_top / 'lib',
+    '-ffunction-sections', '-fdata-sections'],
   dependencies: evbus_needs,
   gnu_symbol_visibility: 'hidden',
   include_directories: '../include',

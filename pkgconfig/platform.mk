@@ -13,7 +13,7 @@ SYSTEM := $(call system_of,$(shell $(CC) -dumpmachine 2>/dev/null || uname -s))
 PLATFORM_CFLAGS := $(if $(filter 1,$(PORTABLE)),-DEVB_PORTABLE)
 
 # SO: the shared library's file. SONAME: the name that programs load. SO_LINK: the name that -levbus finds.
-# LIB_LINK links the library, PROGRAM_LINK a program.
+# LIB_LINK links the library, PROGRAM_LINK a program. Both drop unused code and data; PLATFORM_CODE compiles for that.
 # $(call name_installed,FILE): the command that completes FILE, the installed copy of SO.
 # MODULE: the store of memory://, relative to the library's folder. MODULE_LINK links it, and MODULE_REQUIRE makes a
 # static program take it from libevbus-test.a.
@@ -26,7 +26,8 @@ SONAME := libevbus.0.dylib
 SO_LINK := libevbus.dylib
 # Programs are position-independent and undefined symbols are errors by default. The library has thread-local
 # variables, so dlclose() never unloads it. Mach-O has no symbol versions: the visibility in evbus.h decides the exports.
-PROGRAM_LINK := -Wl,-dead_strip_dylibs
+PLATFORM_CODE :=
+PROGRAM_LINK := -Wl,-dead_strip -Wl,-dead_strip_dylibs
 LIB_LINK := $(PROGRAM_LINK) -dynamiclib -Wl,-install_name,@rpath/$(SONAME) -Wl,-headerpad_max_install_names \
 	-Wl,-current_version,$(VERSION)
 # A program records the library's install name. With the absolute path, it needs no run path.
@@ -42,7 +43,9 @@ else
 SO := libevbus.so.$(VERSION)
 SONAME := libevbus.so.0
 SO_LINK := libevbus.so
-LINK := -Wl,--as-needed -Wl,-z,relro -Wl,-z,now
+# With -z now, the procedure linkage table would only add a jump to each call.
+PLATFORM_CODE := -ffunction-sections -fdata-sections -fno-plt
+LINK := -Wl,--gc-sections -Wl,--as-needed -Wl,-z,relro -Wl,-z,now
 PROGRAM_LINK := $(LINK) -pie
 # nodelete: the library's threads and thread-exit handlers outlive a dlclose().
 # FreeBSD defines `environ` in the program, not in libc, so a library cannot be linked there with -z defs.

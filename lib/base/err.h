@@ -3,10 +3,12 @@
 #define EVB_ERR_H
 #include <stdint.h>
 
-/* Stores code and sentence for evbus_last_error(), answers code. */
-int evb_fail(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));
-int evb_fail_memory(void);            /* EVBUS_ENOMEM */
-int evb_fail_errno(const char *what); /* EVBUS_ESYS: "what: evb_errno_text(errno)" */
+/* Stores code and sentence for evbus_last_error(), answers code. Because these functions are cold,
+ * the compiler optimizes the code that leads to them for size. */
+int evb_fail(int code, const char *format, ...) __attribute__((cold, format(printf, 2, 3)));
+__attribute__((cold)) int evb_fail_memory(void); /* EVBUS_ENOMEM */
+/* EVBUS_ESYS: "what: evb_errno_text(errno)" */
+__attribute__((cold)) int evb_fail_errno(const char *what);
 /* After evb_fail(): the result of evbus_last_obstacle(). */
 void evb_fail_by_obstacle(int kind, int64_t id);
 /* What an errno means, in English. Valid until this thread's next call. */
@@ -27,7 +29,7 @@ void *evb_none(int missing);
 void evb_none_forget(void); /* there is a bus: no earlier failure is why something is missing */
 /* A call got NULL for that: EVBUS_EINVAL. Where the thread's last failure is why it is missing, its
  * sentence stays, for that names the cause. */
-int evb_fail_null(int missing, const char *format, ...) __attribute__((format(printf, 2, 3)));
+int evb_fail_null(int missing, const char *format, ...) __attribute__((cold, format(printf, 2, 3)));
 
 struct evb_failure {
     int code;
