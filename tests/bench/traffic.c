@@ -69,6 +69,10 @@ const struct traffic *traffic_parse(char **words)
             traffic.publishers = atoi(*words + 11);
         else if (!strncmp(*words, "backlog=", 8))
             traffic.backlog = atoi(*words + 8);
+        else if (!strncmp(*words, "rate=", 5))
+            traffic.rate = atoi(*words + 5);
+        else if (!strncmp(*words, "groups=", 7))
+            traffic.groups = atoi(*words + 7);
         else if (!strcmp(*words, "jobs=claimed"))
             traffic.jobs = TRAFFIC_CLAIMED;
         else if (!strcmp(*words, "jobs=exact"))
@@ -91,6 +95,8 @@ const struct traffic *traffic_parse(char **words)
         (traffic.publishers > 1 && traffic.jobs == TRAFFIC_ORDERED))
         probe_fail("use publishers=1..%d; jobs=ordered has one, and backlog= has no jobs",
                    MAX_THREADS);
+    if (traffic.rate < 0 || traffic.groups < 0 || traffic.groups > TRAFFIC_GROUPS)
+        probe_fail("use a positive rate= and groups=0..%d", TRAFFIC_GROUPS);
     if ((traffic.jobs == TRAFFIC_EXACT || traffic.jobs == TRAFFIC_CHAINED) && traffic.types > 1)
         probe_fail("jobs=exact and jobs=chained have one type: use jobs=pattern");
     for (int i = 0; i < traffic.types; i++)
@@ -328,18 +334,19 @@ int64_t traffic_measure(double (*server_cpu_ns)(void), void (*await_follow_ups)(
 {
     receiver.await_follow_ups = await_follow_ups;
     receiver.user = user;
+    double per_tick = traffic.rate * (TICK_NS / 1e9);
     if (!traffic.backlog)
-        run_phase(traffic.ms / 8, 0);
+        run_phase(traffic.ms / 8, per_tick);
     double server = server_cpu_ns();
     int64_t publisher = probe_pid_cpu_ns(receiver.publisher), own = probe_cpu_ns();
-    double count = traffic.backlog ? await_receipts() : run_phase(traffic.ms, 0);
+    double count = traffic.backlog ? await_receipts() : run_phase(traffic.ms, per_tick);
     double ns = (double)(probe_now_ns() - phase->start_ns) / count;
     probe_report("ns", ns);
     probe_report("receiver_ns", (double)(probe_cpu_ns() - own) / count);
     probe_report("publisher_ns",
                  (double)(probe_pid_cpu_ns(receiver.publisher) - publisher) / count);
     probe_report("server_ns", (server_cpu_ns() - server) / count);
-    if (!traffic.backlog) {
+    if (!traffic.backlog && !traffic.rate) {
         count = run_phase(traffic.ms * 2 / 3, TICK_NS / ns / 2);
         probe_report("p99_us", probe_quantile(receiver.latencies_us, (int)count, 0.99));
     }

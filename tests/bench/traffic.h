@@ -11,6 +11,9 @@
  *   publishers=N                 N connections, each of which awaits every confirmation
  *   backlog=N                    a durable subscription catches up on N stored events. There is one
  *                                phase, from subscribing to the last receipt, and no latency
+ *   rate=N                       N events per second instead of full speed, and no latency
+ *   groups=N                     libevbus only: the receiver also joins N pattern groups that match
+ *                                none of the events
  *   NAME.NAME=VALUE              a setting of libevbus, such as publish.coalesce=yes
  *
  * A run has three phases: a warm-up, BENCH_MS (default 1500) at full speed, and two thirds of that
@@ -30,6 +33,7 @@
 #define TRAFFIC_PATTERN     "task.*" /* matches all types */
 #define TRAFFIC_FOLLOW_UP   "result.done"
 #define TRAFFIC_KEYS        1000
+#define TRAFFIC_GROUPS      100
 #define TRAFFIC_WINDOW      20000 /* most events that are published and not yet received */
 /* Every server retains as much as the default history does. */
 #define TRAFFIC_KEPT_EVENTS 1000000
@@ -45,7 +49,7 @@ enum traffic_jobs {
 };
 
 struct traffic {
-    int types, size, ms, delay_ms, publishers, backlog;
+    int types, size, ms, delay_ms, publishers, backlog, rate, groups;
     enum traffic_jobs jobs;
     char **words; /* all of them, up to a NULL */
 };

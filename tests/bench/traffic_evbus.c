@@ -98,6 +98,16 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *bus)
     return 0;
 }
 
+static evbus_sub *join_unrelated_group(evbus *bus, int number)
+{
+    char pattern[32], options[32];
+    snprintf(pattern, sizeof pattern, "other%d.*", number);
+    snprintf(options, sizeof options, "group=other%d", number);
+    evbus_sub *sub = evbus_subscribe(bus, pattern, options, on_event, bus);
+    must(sub ? evbus_sub_wait(sub, WAIT_MS) : -1, "joining a group");
+    return sub;
+}
+
 static void await_acknowledgements(void)
 {
     int fd = resp_connect();
@@ -126,6 +136,9 @@ int main(int argc, char **argv)
     resp_clear();
     traffic_begin(&publisher);
     evbus *bus = open_bus(port);
+    evbus_sub *unrelated[TRAFFIC_GROUPS] = {NULL};
+    for (int i = 0; i < traffic->groups; i++)
+        unrelated[i] = join_unrelated_group(bus, i);
     traffic_prepare();
     bool exact = traffic->types == 1 && traffic->jobs <= TRAFFIC_CLAIMED;
     evbus_sub *sub = evbus_subscribe(
@@ -137,6 +150,8 @@ int main(int argc, char **argv)
         finish(bus, total);
     await_acknowledgements();
     evbus_unsubscribe(sub);
+    for (int i = 0; i < traffic->groups; i++)
+        evbus_unsubscribe(unrelated[i]);
     evbus_free(bus);
     resp_clear();
     return 0;
