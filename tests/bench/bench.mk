@@ -26,6 +26,7 @@ $(B)/bench/local: $(call bench_objects,local) $(OBJ)
 $(B)/bench/wire: $(call bench_objects,wire wire_cluster masters resp) $(OBJ)
 $(B)/bench/feeder: $(call bench_objects,feeder) $(OBJ)
 $(B)/bench/count: $(call bench_objects,count) $(B)/libevbus.a
+$(B)/bench/commands: $(call bench_objects,commands) $(B)/libevbus.a
 $(B)/bench/peer_raw: $(call bench_objects,peer_raw resp)
 $(B)/bench/peer_hiredis: $(call bench_objects,peer_hiredis resp)
 $(B)/bench/peer_gsignal: $(call bench_objects,peer_gsignal)
@@ -34,7 +35,7 @@ $(B)/bench/traffic_redis: $(call bench_objects,traffic_redis traffic resp)
 $(B)/bench/traffic_nats: $(call bench_objects,traffic_nats traffic delay resp)
 
 $(B)/bench/bench: BENCH_LIBS = -lm
-$(addprefix $(B)/bench/,local wire count feeder traffic_evbus): BENCH_LIBS = $(PKG_LIBS)
+$(addprefix $(B)/bench/,local wire count commands feeder traffic_evbus): BENCH_LIBS = $(PKG_LIBS)
 $(B)/bench/peer_hiredis $(B)/bench/traffic_redis: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs hiredis libevent)
 $(B)/bench/peer_gsignal: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs gobject-2.0)
 $(B)/bench/traffic_nats: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs libnats)
@@ -57,11 +58,12 @@ bench: | $(B)/deps.ok
 bench-programs: $(addprefix $(B)/bench/,$(BENCH) \
 	$(if $(filter bench-programs,$(MAKECMDGOALS)),$(BENCH_PEERS)))
 
-# Instructions of the pure paths against tests/bench/counts.txt, or COUNTS=FILE. After a change that is meant to cost
-# something, bench-baseline writes that file anew: commit it with the change.
+# Instructions, Redis's commands and the library's size against tests/bench/counts.txt, or COUNTS=FILE. After a change
+# that is meant to cost something, bench-baseline writes that file anew: commit it with the change.
 bench-check bench-baseline: | $(B)/deps.ok
-	@command -v valgrind >/dev/null || { echo '$@ needs valgrind: run "make deps-all".' >&2; exit 1; }
-	+@$(MAKE) -s --no-print-directory $(B)/bench/count
+	@for need in valgrind redis-server; do command -v $$need >/dev/null || { \
+	echo "$@ needs $$need: run \"make deps-all\"." >&2; exit 1; }; done
+	+@$(MAKE) -s --no-print-directory $(B)/bench/count $(B)/bench/commands $(B)/$(SO_LINK)
 	@B=$(B) CC="$(CC)" CFLAGS="$(strip $(CFLAGS) $(TUNING))" tests/bench/counts.sh $(if $(filter bench-baseline,$@),--renew)
 
 .PHONY: bench bench-programs bench-check bench-baseline

@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
-# Has a pure path become slower? Counts its instructions under valgrind, which no load of the machine changes, and
-# compares them with COUNTS, a file of "path instructions" for one event. Called by `make bench-check`; by
-# `make bench-baseline` with --renew, to write that file. B is the build folder, CC and CFLAGS built it.
+# Compares figures that the machine's load does not change with COUNTS, a file of "name value" lines:
+#   PATH           instructions for one event on a path without I/O, under valgrind (count.c)
+#   commands-KIND  commands that Redis runs for a single event (commands.c); no increase is allowed
+#   library-bytes  size of the stripped shared library
+# Called by `make bench-check`; by `make bench-baseline` with --renew, to write that file. B is the build folder, CC and
+# CFLAGS built it.
 set -euo pipefail
 shopt -s inherit_errexit
 B=${B:-build}
@@ -28,6 +31,12 @@ count() { # count PATH: instructions for one event
     echo $((sum / events))
 }
 
+count_commands() (
+    redis-server --port 0 --unixsocket "$tmp/redis.sock" --dir "$tmp" --save '' >/dev/null &
+    trap 'kill $!; wait' EXIT
+    "$B/bench/commands" "$tmp/redis.sock"
+)
+
 count_all() {
     local path paths instructions
     paths=$("$B/bench/count")
@@ -35,6 +44,9 @@ count_all() {
         instructions=$(count "$path")
         echo "$path $instructions"
     done
+    count_commands
+    strip -o "$tmp/stripped" "$B/libevbus.so"
+    echo "library-bytes $(wc -c <"$tmp/stripped")"
 }
 
 if [ "${1-}" = --renew ]; then
@@ -45,7 +57,7 @@ if [ "${1-}" = --renew ]; then
 fi
 
 [ "$(head -n 1 "$COUNTS")" = "# $(built_by)" ] || {
-    echo "$COUNTS is of another compiler, C library or machine, whose instructions cannot be compared:"
+    echo "$COUNTS is of another compiler, C library or machine, whose counts cannot be compared:"
     echo "  there:  $(head -n 1 "$COUNTS" | cut -c3-)"
     echo "  here:   $(built_by)"
     echo 'Run "make bench-baseline COUNTS=FILE" at the commit to compare with, then "make bench-check COUNTS=FILE" here.'
@@ -53,15 +65,16 @@ fi
 } >&2
 count_all >"$tmp/counts"
 awk -v allowed="$allowed" '
-    BEGIN { printf "%-16s %10s %10s %8s\n", "instructions of", "baseline", "now", "change" }
+    BEGIN { printf "%-16s %10s %10s %8s\n", "count", "baseline", "now", "change" }
     /^#/ { next }
     NR == FNR { was[$1] = $2; next }
     !($1 in was) { printf "%-16s %10s %10d           not in the baseline: run \"make bench-baseline\"\n", $1, "-", $2; bad = 1; next }
     {
         change = ($2 / was[$1] - 1) * 100
-        word = change > allowed ? "  SLOWER" : change < -allowed ? "  faster: run \"make bench-baseline\"" : ""
+        margin = $1 ~ /^commands-/ ? 0 : allowed
+        word = change > margin ? "  WORSE" : change < -margin ? "  better: run \"make bench-baseline\"" : ""
         printf "%-16s %10d %10d %+7.1f%%%s\n", $1, was[$1], $2, change, word
-        bad = bad || change > allowed
+        bad = bad || change > margin
         delete was[$1]
     }
     END {
@@ -70,6 +83,6 @@ awk -v allowed="$allowed" '
             bad = 1
         }
         if (bad)
-            printf "More than %d %% slower, or not comparable. If that is wanted, \"make bench-baseline\" makes it the baseline.\n", allowed
+            printf "More commands, over %d %% slower or larger, or not comparable.\nIf that is wanted, \"make bench-baseline\" makes it the baseline.\n", allowed
         exit bad
     }' "$COUNTS" "$tmp/counts"
