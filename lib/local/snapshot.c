@@ -4,7 +4,7 @@
 #include "base/err.h"
 #include <string.h>
 
-enum { TABLE_SMALLEST = 64, TABLE_LARGEST = 8192 };
+enum { TABLE_SMALLEST = 64, TABLE_LARGEST = 8192, BUCKETS_PER_END = 32 };
 
 struct evb_bucket {               /* one type that was published */
     struct evb_bucket *next;      /* fixed once it is in the table */
@@ -208,9 +208,11 @@ bool evb_snapshots_put(struct evb_snapshots *all, const char *type, size_t lengt
     return true;
 }
 
+/* An ended subscription takes some KiB until the last snapshot with it goes. Its end has already
+ * outdated all snapshots, so retiring them costs only the walk through the table. */
 void evb_snapshots_one_ended(struct evb_snapshots *all)
 {
-    if (++all->stale > table_now(all)->count + TABLE_SMALLEST)
+    if (++all->stale > table_now(all)->size / BUCKETS_PER_END + TABLE_SMALLEST)
         retire_all(all);
 }
 

@@ -100,6 +100,19 @@ START_TEST(ended_subscriptions_are_let_go_now_and_then)
 }
 END_TEST
 
+START_TEST(many_types_keep_few_ended_subscriptions)
+{
+    char name[32];
+    for (int i = 0; i < 16000; i++)
+        ck_assert(put(type_of(i, name), 1));
+    int n = 0;
+    for (; evb_snapshots_peek(&all, name, strlen(name), evb_hash(name, strlen(name)), 1); n++)
+        evb_snapshots_one_ended(&all);
+    ck_assert_int_gt(n, 10);
+    ck_assert_int_lt(n, 400);
+}
+END_TEST
+
 static atomic_int stop, seen;
 
 static void *read_all(void *arg)
@@ -173,6 +186,7 @@ int main(void)
     tcase_add_test(tests, what_is_held_outlives_its_end);
     tcase_add_test(tests, many_types_stay_bounded);
     tcase_add_test(tests, ended_subscriptions_are_let_go_now_and_then);
+    tcase_add_test(tests, many_types_keep_few_ended_subscriptions);
     tcase_add_test(tests, readers_beside_a_writer);
     tests = unit_case(suite, "memory");
     tcase_add_test(tests, without_memory);
