@@ -2,9 +2,10 @@
 UNIT_SRC := $(wildcard tests/unit/*/test_*.c tests/unit/*/*/test_*.c)
 INTEGRATION_SRC := $(wildcard tests/integration/it_*.c)
 # Those that wait longest start first, so that a run does not end with one of them alone.
-SLOW_LONG := it_faults
+SLOW_LONG := it_faults it_chain it_denied it_full it_group_start it_refused it_retries it_room it_sentinel it_sharded \
+	it_silent_gaps it_two_masters test_simulation
 SLOW_UNIT := test_script_trim test_replay_last test_script_cost test_inside test_registry test_script test_sentinel \
-	test_heart test_publish test_codec test_replay test_config
+	test_heart test_publish test_codec test_replay test_config test_simulation test_held_up
 UNIT := $(notdir $(UNIT_SRC:.c=))
 UNIT := $(filter $(SLOW_UNIT),$(UNIT)) $(filter-out $(SLOW_UNIT),$(UNIT))
 INTEGRATION := $(notdir $(INTEGRATION_SRC:.c=))
@@ -56,12 +57,15 @@ SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_he
 	it_addresses it_diagnosis it_doctor it_slow it_hostile it_guest_exit it_guest_races it_tool_guest it_workers_end test_script_trim \
 	it_backlog test_script_cost test_replay_last it_failover it_group_backlog it_replay it_outbox it_later \
 	it_chain it_room it_sentinel it_claim_cluster it_discovery it_group_crash it_acl_restored \
-	it_group_start it_retries
+	it_group_start it_retries it_acl_printed it_gateway it_group_control it_hostile_wire it_sharded it_silent_gaps \
+	test_simulation
 SWEEP_SCRIPTS := install troubleshooting recipes chaos_rules matrix_rules
 SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
 # `make check` runs one short case of these sweeps.
 SAMPLES := it_failover/what_the_replicas_lack it_outbox/drop_oldest_keeps_exactly_the_newest it_replay/from_a_position \
-	it_later/after_a_restart_of_all it_chain/unsent it_room/bulk it_group_start/redis_starts_last it_retries/redeploy
+	it_later/after_a_restart_of_all it_chain/unsent it_room/bulk it_group_start/redis_starts_last it_retries/redeploy \
+	it_acl_printed/manual it_gateway/publishes_and_finds it_group_control/tool it_sharded/secured \
+	it_silent_gaps/expiry test_simulation/retries
 programs_of = $(foreach name,$1,$(firstword $(subst /, ,$(name))))
 CHECKS = manual tutorial structure runner html_links config5 $(SAMPLES) $(SHORT_TESTS)
 SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}
