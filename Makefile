@@ -96,7 +96,9 @@ HARDEN = $(eval HARDEN := $(if $(findstring sanitize,$(CPPFLAGS) $(CFLAGS)),,$(H
 TUNING = $(eval TUNING := $(if $(filter 1,$(TUNE)),$(call takes,-mprfchw) \
 	$(call takes,-mmemset-strategy=vector_loop:512:noalign$(comma)libcall:-1:noalign)))$(TUNING)
 # gcc would move each function's error paths to a section of their own, where they need a second unwind entry.
-LIB_CODE = $(eval LIB_CODE := $(PLATFORM_CODE) $(call takes,-fno-reorder-blocks-and-partition))$(LIB_CODE)
+# With sanitizers, size does not matter, and the many sections would slow the linker.
+LIB_CODE = $(eval LIB_CODE := $(if $(findstring sanitize,$(CPPFLAGS) $(CFLAGS)),, \
+	$(PLATFORM_CODE) $(call takes,-fno-reorder-blocks-and-partition)))$(LIB_CODE)
 comma := ,
 # To the compiler the files of lib/ are one program, if it can put that beside the usual form into an object (gcc). It
 # makes libevbus.so of it; the archive has the usual form alone, which every compiler and version of it can link.
