@@ -19,7 +19,7 @@ PLATFORM_CFLAGS := $(if $(filter 1,$(PORTABLE)),-DEVB_PORTABLE)
 # static program take it from libevbus-test.a.
 MODULE := evbus-$(VERSION)/memory.so
 ifeq ($(SYSTEM),macos)
-MODULE_LINK := -bundle
+MODULE_LINK := -dynamiclib
 MODULE_REQUIRE := -Wl,-u,_evbus_memory_module
 SO := libevbus.$(VERSION).dylib
 SONAME := libevbus.0.dylib
@@ -52,7 +52,7 @@ PROGRAM_LINK := $(LINK) -pie
 DEFS_linux := -Wl,-z,defs
 LIB_LINK := $(LINK) $(DEFS_$(SYSTEM)) -Wl,-z,nodelete -shared \
 	-Wl,-soname,$(SONAME) -Wl,--version-script=lib/libevbus.map
-MODULE_LINK := $(LINK) -shared -Wl,--exclude-libs,ALL
+MODULE_LINK = $(LINK) -shared $(if $(LUA_ARCHIVE),-Wl$(comma)--exclude-libs$(comma)ALL)
 MODULE_REQUIRE := -Wl,-u,evbus_memory_module
 name_installed = :
 # FreeBSD's libc has iconv(3). Without this, the header of the GNU libiconv package would rename the functions.

@@ -279,7 +279,7 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
 
 /* ---- evbus_sub_wait() ---- */
 
-static int wait(evbus_sub *sub, int timeout_ms)
+static int wait_for_start(evbus_sub *sub, int timeout_ms)
 {
     const struct evb_member *member = evb_member_of(sub);
     char what[EVB_GROUP_NAME + EVB_TYPE_MAX + 16];
@@ -901,7 +901,7 @@ const struct evb_feature evb_feature_group = {.labelled = labelled,
                                               .clear = evb_group_clear,
                                               .attach = attach,
                                               .start = start,
-                                              .wait = wait,
+                                              .wait = wait_for_start,
                                               .fault = fault,
                                               .ended = on_ended,
                                               .detach = detach};

@@ -808,7 +808,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     return 0;
 }
 
-static int wait(evbus_sub *sub, int timeout_ms)
+static int wait_for_start(evbus_sub *sub, int timeout_ms)
 {
     int64_t deadline_ms = evb_deadline_ms(timeout_ms);
     const struct evb_replay *first = evb_replay_of(sub);
@@ -922,6 +922,6 @@ const struct evb_feature evb_feature_replay = {.gauges = gauges,
                                                .clear = clear,
                                                .attach = attach,
                                                .start = on_start,
-                                               .wait = wait,
+                                               .wait = wait_for_start,
                                                .ended = on_ended,
                                                .detach = detach};
