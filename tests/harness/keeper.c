@@ -270,7 +270,8 @@ static void read_on(struct keeper *keeper, FILE *out, char **word)
     put_word(out, end - at == most ? "more" : "end");
     put_word(out, "%d.5", keeper->epoch);
     put_word(out, "%ld-%d", keeper->last_ms, keeper->last);
-    fprintf(out, ":%d\r\n", next == before + 1 ? 0 : keeper->begun);
+    bool has_older = before == 0 && at > keeper->first;
+    fprintf(out, ":%d\r\n", next == before + 1 ? 0 : has_older ? -1 : keeper->begun);
     for (; at < end; at++) {
         put_word(out, "%ld-%d", keeper->entry[at].ms, keeper->entry[at].n);
         put_word(out, "%s", keeper->entry[at].channel);

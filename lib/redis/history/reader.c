@@ -36,6 +36,7 @@ void evb_reader_init(struct evb_reader *reader, struct evb_stream *stream, struc
 {
     *reader = (struct evb_reader){
         .stream = stream, .asks = asks, .cursor = cursor, .hooks = hooks, .user = user};
+    reader->owed_ms = UINT64_MAX;
     evb_prefetch_init(&reader->page, EVB_READER_PAGE_LEAST, EVB_PREFETCH_MOST, INT64_MAX);
 }
 
@@ -427,7 +428,7 @@ static void read_since(struct evb_reader *reader, enum evb_loss loss, const char
     evb_cursor_set_time(reader->cursor, text, (int64_t)since_ms);
     seek(reader);
     reader->exact = is_whole; /* then entry 1 must follow */
-    reader->owed_ms = 0;
+    reader->owed_ms = UINT64_MAX;
     evb_reader_go(reader);
 }
 
@@ -466,8 +467,8 @@ static bool lacks_owed_events(const struct evb_reader *reader, const struct evb_
 {
     const struct evb_stream_facts *facts = &reader->stream->facts;
     struct evb_position before = facts->last.n == next.n - 1 ? facts->last : facts->gone;
-    return reader->owed_ms && next.n > 1 && page->item[3]->integer >= 0 &&
-           next.ms >= reader->owed_ms && (before.n != next.n - 1 || before.ms >= reader->owed_ms);
+    return next.n > 1 && page->item[3]->integer >= 0 && next.ms >= reader->owed_ms &&
+           (before.n != next.n - 1 || before.ms >= reader->owed_ms);
 }
 
 /* Reports a loss between the reader's time and `next`. False: a hook stopped the reader. */
@@ -496,7 +497,7 @@ static bool check_next(struct evb_reader *reader, const struct evb_reply *page,
         return check_time(reader, page, next);
     if (next.n == reader->at.n + 1 && may_have_forked(reader, next)) {
         reader->exact = false; /* it is reported once */
-        reader->owed_ms = 0;
+        reader->owed_ms = UINT64_MAX;
         next.n = reader->at.n;
     } else if (next.n == reader->at.n + 1 || (reader->inside && next.n <= reader->at.n)) {
         return true;

@@ -85,12 +85,13 @@ struct evb_reader {
     size_t step_count, step;
     bool itself;             /* the newest step's own entry was not had: it is handed out, too */
     struct evb_position end; /* of the history, when a step was not there */
+    /* Set by the owner. While `at` is only a time, events that are missing since this one are a
+     * loss. UINT64_MAX: none are. */
+    uint64_t owed_ms;
 
     struct evb_position at; /* up to here all was handed out */
     bool exact;             /* the next entry is the next number; else `at` is only a time */
     bool inside;            /* `at` was read on the connection `link`: what follows is next */
-    uint64_t owed_ms;       /* set by the owner: while `at` is a time, events that are missing since
-                               this one are a loss; 0: none are */
     unsigned link;
     bool running;       /* from start to live, failed or stop */
     bool asked;         /* a page is under way */
