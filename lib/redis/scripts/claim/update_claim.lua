@@ -19,18 +19,33 @@
 
 local key, verb, owner, ms = KEYS[#KEYS], ARGV[1], ARGV[2], ARGV[3]
 local id_key, note_key, event_type = KEYS[1], KEYS[2], ARGV[4]
-local holder, there = key, redis.call('GET', key)
+local plain_key, plain_note_key = KEYS[5] and KEYS[3], KEYS[4]
+local of_id = note_key and redis.call('GET', id_key)
 
-local of_id, first_done
-if note_key then
-  of_id = redis.call('GET', id_key)
-  local note = of_id and redis.call('GET', note_key)
+-- The usual event has no digest, and is the only one with its id. While the key of the id has the caller's name,
+-- nobody else has claimed any type. At maxmemory SET fails, and the general case applies.
+if note_key and not plain_key then
+  if verb == 'take' and not of_id and (redis.pcall('SET', key, owner, 'PX', ms, 'NX') or {}).ok then
+    redis.call('SET', id_key, owner, 'PX', ms)
+    redis.call('SET', note_key, owner, 'PX', ms)
+    return {1, '', 0}
+  elseif verb == 'done' and of_id == owner then
+    local was_held = redis.call('DEL', key) == 1 -- lets SET run at maxmemory (oom.lua)
+    redis.call('SET', id_key, 'done', 'PX', ms)
+    redis.call('SET', note_key, 'done ' .. event_type, 'PX', ms)
+    return {1, was_held and owner or '', 0}
+  end
+end
+
+local holder, there = key, redis.call('GET', key)
+local first_done
+if of_id then
+  local note = redis.call('GET', note_key)
   first_done = of_id == 'done' and note and string.match(note, '^done (.*)$')
-  local is_foreign = of_id and not first_done and note ~= of_id and of_id ~= owner
+  local is_foreign = not first_done and note ~= of_id and of_id ~= owner
   if first_done == event_type or is_foreign and there ~= 'done' then holder, there = id_key, of_id end
 end
 
-local plain_key, plain_note_key = KEYS[5] and KEYS[3], KEYS[4]
 if plain_key and not there then
   if first_done == string.match(event_type, '^%S+') then
     holder, there = id_key, of_id
