@@ -290,6 +290,61 @@ START_TEST(local_and_remote)
 }
 END_TEST
 
+static long calls_of(const char *command)
+{
+    char name[40], *stats = server_text(server, "INFO commandstats");
+    int length = snprintf(name, sizeof name, "cmdstat_%s:calls=", command);
+    const char *found = strstr(stats, name);
+    long calls = found ? strtol(found + length, NULL, 10) : 0;
+    free(stats);
+    return calls;
+}
+
+/* A claim takes two calls if it is alone. The slack is for claims that a pause has released. */
+START_TEST(a_burst_shares_script_calls)
+{
+    begin();
+    publish_many(two, 1, EVENTS);
+    ck_assert_int_eq(evbus_flush(two, SOON), 0);
+    long before = calls_of("evalsha");
+    claiming(one, "claim=c from=all", recorder_handle, &seen);
+    expect_once(EVENTS);
+    ck_assert_int_eq(evbus_close(one, SOON), 0);
+    ck_assert_int_lt(calls_of("evalsha") - before, EVENTS);
+    ck_assert_int_lt(calls_of("get"), 3 * EVENTS);
+    recorder_expect_perfect(&seen, "one", 1, (int[]){EVENTS});
+    end();
+}
+END_TEST
+
+START_TEST(a_refused_claim_does_not_fail_its_batch)
+{
+    enum { BAD = 5 };
+    if (server_skip_in_cluster("the keys of claims have other names"))
+        return;
+    begin_with(NULL);
+    one = open_bus("one", "skip");
+    two = open_bus("two", "skip");
+    ck_assert_int_eq(server_command(server, "HSET evbus:claim:c:bad field 1"), 1);
+    for (int n = 1; n <= EVENTS; n++) {
+        if (n == BAD) {
+            evbus_event *event = evbus_event_new("t.even");
+            ck_assert_int_eq(evbus_event_set_id(event, "bad"), 0);
+            ck_assert_int_ge(evbus_publish_event(two, event, 0), 0);
+            evbus_event_unref(event);
+        }
+        publish_many(two, n, n);
+    }
+    ck_assert_int_eq(evbus_flush(two, SOON), 0);
+    claiming(one, "claim=c from=all", recorder_handle, &seen);
+    expect_once(EVENTS);
+    expect_stat(one, "dropped", 1, SOON);
+    ck_assert_int_eq(evbus_stat(one, "claims_lapsed"), 0);
+    recorder_expect_perfect(&seen, "one", 1, (int[]){EVENTS});
+    end();
+}
+END_TEST
+
 START_TEST(names_are_apart)
 {
     atomic_int a = 0, b = 0;
@@ -839,6 +894,8 @@ int main(int argc, char **argv)
     tcase_add_test(keys_alone, answers_lost);
     tcase_add_test(keys_alone, local_and_remote);
     tcase_add_loop_test(tests, handled_once, 0, 6);
+    tcase_add_test(tests, a_burst_shares_script_calls);
+    tcase_add_test(tests, a_refused_claim_does_not_fail_its_batch);
     tcase_add_test(tests, names_are_apart);
     tcase_add_loop_test(tests, close_settles, 0, 3);
     tcase_add_test(tests, failing);

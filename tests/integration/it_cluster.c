@@ -1,8 +1,10 @@
 /* it_cluster.c - nodes of a Redis Cluster: one master does all that a plain server does; with
  * several, plain events and requests pass, and what needs all keys is refused by name. */
 #include "base/list.h"
+#include "features/claim/key_lease.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
@@ -53,6 +55,31 @@ START_TEST(one_master)
     bus_end(from);
     bus_end(to);
     cluster_free(&cluster);
+}
+END_TEST
+
+/* The server rejects a call for claims in different slots. The last claim has a call of its own. */
+START_TEST(one_master_claims_a_burst_in_order)
+{
+    int count = 2 * EVB_KEY_BATCH_MOST + 1;
+    struct recorder seen;
+    recorder_init(&seen);
+    cluster_start(&cluster, 1, false);
+    evbus *from = server_bus(cluster.node[0], NULL);
+    evbus *to = server_bus(cluster.node[0], "lease.ttl", "10m", NULL);
+    expect_connected(from, SOON);
+    for (int n = 1; n <= count; n++)
+        ck_assert_int_ge(publish_numbered(from, "t", 0, n), 0);
+    ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
+    bus_subscribe(to, "t", "claim=c from=all", recorder_handle, &seen);
+    expect_stat(to, "claims_won", count, SOON);
+    ck_assert_int_eq(evbus_close(to, suite_patience(SOON)), 0);
+    recorder_expect_perfect(&seen, "to", 1, &count);
+    ck_assert_int_eq(evbus_stat(to, "claims_lapsed"), 0);
+    bus_end(from);
+    bus_end(to);
+    cluster_free(&cluster);
+    recorder_fini(&seen);
 }
 END_TEST
 
@@ -137,6 +164,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("cluster");
     tcase_set_timeout(tests, 200);
     tcase_add_test(tests, one_master);
+    tcase_add_test(tests, one_master_claims_a_burst_in_order);
     tcase_add_test(tests, several_masters);
     tcase_add_test(tests, a_sharded_bus_connects_without_history);
     suite_add_tcase(suite, tests);

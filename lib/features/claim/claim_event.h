@@ -81,6 +81,7 @@ struct evb_claim_sub {
     int64_t complained_ms;  /* loop only */
     int64_t returned_count; /* loop only: claims that are `returned` */
     struct evb_node settling[EVB_SETTLE_LISTS]; /* loop only */
+    struct evb_key_batch batch;                 /* loop only */
     /* Loop only. `handling` limits the claims that are won. `asking` limits all in flight, and also
      * counts lost claims, so that a bus that loses most of them still keeps up. */
     struct evb_prefetch handling, asking;

@@ -42,12 +42,16 @@ static void count_metric(const struct evb_claim_sub *claims, enum evb_counter co
 
 static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_answer *answer);
 
+/* An event that was handled without a claim cannot wait in the batch: Redis must learn of it before
+ * the event is published. */
 static bool ask(struct evb_claim *claim, enum evb_key_lease_verb verb)
 {
     struct evb_claim_sub *claims = claim->claims;
+    struct evb_asks *asks = evb_redis_commands(&claims->part->redis);
     claim->lease.fn = on_lease;
     claim->lease.ttl_ms = verb == EVB_KEY_LEASE_DONE ? claims->keep_ms : claims->lease_ms;
-    return evb_key_lease_ask(evb_redis_commands(&claims->part->redis), &claim->lease, verb);
+    return claim->unclaimed ? evb_key_lease_ask(asks, &claim->lease, verb)
+                            : evb_key_batch_add(&claims->batch, asks, &claim->lease, verb);
 }
 
 /* ---- the end of a claim ---- */
@@ -524,6 +528,7 @@ static void release_awaiting(struct evb_claim_sub *claims)
 /* Nobody will answer any more. */
 static void abandon(struct evb_claim_sub *claims)
 {
+    claims->batch = (struct evb_key_batch){0};
     release_awaiting(claims);
     end(claims);
     for (int list = 0; list < EVB_SETTLE_LISTS; list++)
@@ -562,6 +567,7 @@ static void go_on(struct evb_claim_sub *claims)
         settle_due(claims, EVB_SETTLE_UNSENT, now_ms, &next_ms);
         ask_more(claims, now_ms);
         renew_all(claims, now_ms, &next_ms);
+        evb_key_batch_send(&claims->batch);
     } else {
         cancel_returning(claims);
         go_by_setting(claims, now_ms);

@@ -9,8 +9,10 @@ static const char *const verbs[] = {[EVB_KEY_LEASE_TAKE] = "take",
                                     [EVB_KEY_LEASE_DONE] = "done",
                                     [EVB_KEY_LEASE_RELEASE] = "release"};
 
-/* The script replies {1, "" or owner, 0}, {0, owner, ms left} or {2, "done", ms left}. */
-static void read_answer(struct evb_key_lease_answer *answer, const struct evb_reply *reply)
+/* For each lease, the script replies 1, "" or owner, 0; or 0, owner, ms left; or 2, "done", ms
+ * left. `at` is the index of this lease's part. */
+static void read_answer(struct evb_key_lease_answer *answer, const struct evb_reply *reply,
+                        size_t at)
 {
     if (!reply) {
         answer->result = EVB_KEY_LEASE_LOST;
@@ -18,29 +20,38 @@ static void read_answer(struct evb_key_lease_answer *answer, const struct evb_re
         answer->result = evb_error_is(reply->text, EVB_ERROR_RETRY) ? EVB_KEY_LEASE_PASSES
                                                                     : EVB_KEY_LEASE_REFUSED;
         answer->error = reply->text;
-    } else if (!evb_reply_fits(reply, "[:$:]")) {
-        answer->result = EVB_KEY_LEASE_REFUSED;
-        answer->error = "malformed reply of the script";
-    } else if (reply->item[0]->integer == 1) {
+    } else if (reply->item[at]->integer == 1) {
         answer->result = EVB_KEY_LEASE_OK;
-        answer->was_free = reply->item[1]->length == 0;
+        answer->was_free = reply->item[at + 1]->length == 0;
     } else {
-        answer->result = reply->item[0]->integer == 2 ? EVB_KEY_LEASE_OVER : EVB_KEY_LEASE_OTHERS;
-        answer->holder = reply->item[1]->text;
-        answer->left_ms = reply->item[2]->integer;
+        answer->result = reply->item[at]->integer == 2 ? EVB_KEY_LEASE_OVER : EVB_KEY_LEASE_OTHERS;
+        answer->holder = reply->item[at + 1]->text;
+        answer->left_ms = reply->item[at + 2]->integer;
+    }
+}
+
+/* Answers `lease` and those after it. */
+static void answer_all(struct evb_key_lease *lease, const struct evb_reply *reply)
+{
+    for (size_t at = 0; lease; at += 3) {
+        struct evb_key_lease *after = lease->after;
+        struct evb_key_lease_answer answer = {.verb = lease->verb};
+        enum evb_key_lease_verb next = lease->next;
+        read_answer(&answer, reply, at);
+        lease->verb = lease->next = EVB_KEY_LEASE_NONE;
+        lease->fn(lease, &answer);
+        if (next != EVB_KEY_LEASE_NONE && answer.result != EVB_KEY_LEASE_LOST)
+            evb_key_lease_ask(lease->asks, lease, next);
+        lease = after;
     }
 }
 
 static void on_reply(const struct evb_reply *reply, void *user)
 {
-    struct evb_key_lease *lease = user;
-    struct evb_key_lease_answer answer = {.verb = lease->verb};
-    enum evb_key_lease_verb next = lease->next;
-    read_answer(&answer, reply);
-    lease->verb = lease->next = EVB_KEY_LEASE_NONE;
-    lease->fn(lease, &answer);
-    if (next != EVB_KEY_LEASE_NONE && answer.result != EVB_KEY_LEASE_LOST)
-        evb_key_lease_ask(lease->asks, lease, next);
+    static const struct evb_reply malformed = {.kind = EVB_REPLY_ERROR,
+                                               .text = "malformed reply of the script"};
+    bool is_good = !reply || reply->kind == EVB_REPLY_ERROR || evb_reply_fits(reply, "[:$:]");
+    answer_all(user, is_good ? reply : &malformed);
 }
 
 /* Appends how the other keys of a claim begin; its key is `prefix` and `id`. They must be in that
@@ -97,28 +108,114 @@ char *evb_key_lease_name(struct evb_key_lease *lease, const char *prefix, const 
     return all;
 }
 
-bool evb_key_lease_ask(struct evb_asks *asks, struct evb_key_lease *lease,
-                       enum evb_key_lease_verb verb)
+/* One script call for `first` and those after it. */
+static bool call(struct evb_key_lease *first, evb_ask_fn fn)
 {
-    lease->asks = asks;
-    if (lease->verb != EVB_KEY_LEASE_NONE) {
-        lease->next = verb;
-        return true;
-    }
     struct evb_args args = {0};
-    EVB_WORDS(&args.keys, lease->key);
-    EVB_WORDS(&args.values, verbs[verb], lease->owner, EVB_NUMBER(lease->ttl_ms));
-    if (lease->type) {
+    for (const struct evb_key_lease *lease = first; lease; lease = lease->after) {
+        EVB_WORDS(&args.keys, lease->key);
+        EVB_WORDS(&args.values, verbs[lease->verb], lease->owner, EVB_NUMBER(lease->sent_ttl_ms));
+        if (!lease->type)
+            continue;
         EVB_WORDS(&args.keys, lease->note_key);
         if (lease->plain_key)
             EVB_WORDS(&args.keys, lease->plain_key, lease->plain_note_key);
         EVB_WORDS(&args.keys, lease->type_key);
         EVB_WORDS(&args.values, lease->type);
     }
+    return evb_asks_run(first->asks, EVB_SCRIPT_LEASE, &args, fn, first);
+}
+
+/* False: another call is under way, which this one will follow. */
+static bool begin(struct evb_asks *asks, struct evb_key_lease *lease, enum evb_key_lease_verb verb)
+{
+    lease->asks = asks;
+    if (lease->verb != EVB_KEY_LEASE_NONE) {
+        lease->next = verb;
+        return false;
+    }
     lease->until_ms = evb_clock_boot_ms() + lease->ttl_ms;
+    lease->sent_ttl_ms = lease->ttl_ms;
     lease->verb = verb;
-    if (evb_asks_run(asks, EVB_SCRIPT_LEASE, &args, on_reply, lease))
+    lease->after = NULL;
+    return true;
+}
+
+bool evb_key_lease_ask(struct evb_asks *asks, struct evb_key_lease *lease,
+                       enum evb_key_lease_verb verb)
+{
+    if (!begin(asks, lease, verb) || call(lease, on_reply))
         return true;
     lease->verb = EVB_KEY_LEASE_NONE;
     return false;
+}
+
+/* ---- batches ---- */
+
+bool evb_key_batch_add(struct evb_key_batch *batch, struct evb_asks *asks,
+                       struct evb_key_lease *lease, enum evb_key_lease_verb verb)
+{
+    if (asks->link->stage != EVB_LINK_UP)
+        return evb_key_lease_ask(asks, lease, verb);
+    if (!begin(asks, lease, verb))
+        return true;
+    lease->batch = batch;
+    *(batch->first ? &batch->last->after : &batch->first) = lease;
+    batch->last = lease;
+    return true;
+}
+
+static void on_batch(const struct evb_reply *reply, void *user)
+{
+    struct evb_key_lease *first = user, *last = first;
+    struct evb_key_batch *batch = first->batch;
+    size_t count = 1;
+    for (; last->after; count++)
+        last = last->after;
+    bool is_done = reply && evb_reply_fits(reply, "[*:$:]") && reply->count == 3 * count;
+    bool is_refused = reply && !is_done && !evb_reply_is_error(reply, EVB_ERROR_RETRY);
+    if (batch->trial_call == first) {
+        batch->proven = is_done ? batch->trial : batch->proven;
+        batch->trial_call = NULL;
+    }
+    if (is_refused) { /* single calls show which lease it concerns */
+        batch->is_refused = true;
+        batch->last = batch->first ? batch->last : last;
+        last->after = batch->first;
+        batch->first = first;
+    }
+    evb_key_batch_send(batch);
+    if (!is_refused)
+        answer_all(first, reply);
+}
+
+static enum evb_batch_reach reach_of(const struct evb_key_lease *first)
+{
+    int slot = evb_slot_of(first->key);
+    for (const struct evb_key_lease *lease = first->after; lease; lease = lease->after)
+        if (evb_slot_of(lease->key) != slot)
+            return EVB_BATCH_ANY_SLOTS;
+    return EVB_BATCH_ONE_SLOT;
+}
+
+void evb_key_batch_send(struct evb_key_batch *batch)
+{
+    while (batch->first && !batch->trial_call) {
+        struct evb_key_lease *first = batch->first, *last = first;
+        if (batch->link != first->asks->link->epoch) {
+            batch->link = first->asks->link->epoch;
+            batch->proven = EVB_BATCH_NONE;
+            batch->is_refused = false;
+        }
+        for (int count = 1; last->after && !batch->is_refused && count < EVB_KEY_BATCH_MOST;
+             count++)
+            last = last->after;
+        batch->first = last->after;
+        last->after = NULL;
+        if (!call(first, first == last ? on_reply : on_batch))
+            answer_all(first, NULL);
+        else if (first != last && batch->proven < EVB_BATCH_ANY_SLOTS &&
+                 (batch->trial = reach_of(first)) > batch->proven)
+            batch->trial_call = first;
+    }
 }

@@ -1,6 +1,6 @@
 /*
- * key_lease.h - leases: a key in Redis that holds its owner for a time, or the word "done". One
- * script call each (redis/scripts/claim/update_claim.lua). An owner that takes its lease again has
+ * key_lease.h - leases: a key in Redis that holds its owner for a time, or the word "done". Each
+ * step is atomic (redis/scripts/claim/update_claim.lua). An owner that takes its lease again has
  * the whole time anew: so a lease is renewed, and asked for again when a connection broke before
  * the answer, with the same owner. Loop only.
  */
@@ -51,7 +51,25 @@ struct evb_key_lease {
 
     enum evb_key_lease_verb verb; /* under way; NONE: nothing is */
     enum evb_key_lease_verb next; /* asked for when that is answered; the lease lives until then */
-    int64_t until_ms; /* CLOCK_BOOTTIME: if the call under way is granted, it holds so long */
+    int64_t until_ms;    /* CLOCK_BOOTTIME: if the call under way is granted, it holds so long */
+    int64_t sent_ttl_ms; /* of that call */
+    struct evb_key_batch *batch; /* borrowed; to which it was last added */
+    struct evb_key_lease *after; /* the next one in the same script call, or in the batch's queue */
+};
+
+enum { EVB_KEY_BATCH_MOST = 16 }; /* leases in one script call */
+enum evb_batch_reach { EVB_BATCH_NONE, EVB_BATCH_ONE_SLOT, EVB_BATCH_ANY_SLOTS };
+
+/* Sends the calls for events' claims together, in order. A server may refuse that: a Cluster with
+ * one master or a proxy passes for one server, but rejects keys of different slots. The calls are
+ * then repeated singly. So that no later call overtakes them, the first attempt on a connection is
+ * a trial, during which the others wait. Start with a zeroed struct. */
+struct evb_key_batch {
+    struct evb_key_lease *first, *last;     /* the queue of unsent calls */
+    unsigned link;                          /* the connection to which the rest applies */
+    const struct evb_key_lease *trial_call; /* its first lease; NULL: no trial is in flight */
+    enum evb_batch_reach trial, proven;     /* what that tests, and what the server has accepted */
+    bool is_refused;
 };
 
 /* Sets the keys of an event's claim. Returns their memory, which begins with `key` and which the
@@ -63,5 +81,10 @@ char *evb_key_lease_name(struct evb_key_lease *lease, const char *prefix, const 
  * the link is not up, and nothing follows. */
 bool evb_key_lease_ask(struct evb_asks *asks, struct evb_key_lease *lease,
                        enum evb_key_lease_verb verb);
+/* The same for an event's claim, but the call waits for evb_key_batch_send(). */
+bool evb_key_batch_add(struct evb_key_batch *batch, struct evb_asks *asks,
+                       struct evb_key_lease *lease, enum evb_key_lease_verb verb);
+/* Calls that cannot be sent are answered as LOST before it returns. */
+void evb_key_batch_send(struct evb_key_batch *batch);
 
 #endif

@@ -1,4 +1,5 @@
 /* test_redis_claim.c - leases: what is sent, what each answer means, what follows a broken one. */
+#include "base/alloc.h"
 #include "bus/bus.h"
 #include "fixtures/claim.h"
 #include "features/claim/key_lease.h"
@@ -128,6 +129,73 @@ START_TEST(link_is_lost)
 }
 END_TEST
 
+enum { BURST = 2 * EVB_KEY_BATCH_MOST + 1 };
+static int results[EVB_KEY_LEASE_UNSENT + 1], answered;
+
+static void count_result(struct evb_key_lease *one, const struct evb_key_lease_answer *answer)
+{
+    (void)one;
+    results[answer->result]++;
+    answered++;
+}
+
+static bool is_answered(void *unused)
+{
+    (void)unused;
+    return answered == BURST;
+}
+
+static bool is_tried(void *unused)
+{
+    (void)unused;
+    return script_calls > 0;
+}
+
+static const struct {
+    const char *reply; /* to the trial */
+    int ok, passes, lost, calls;
+} trials[] = {
+    {NULL, BURST, 0, 0, BURST},
+    {"-CROSSSLOT Keys in request don't hash to the same slot\r\n", BURST, 0, 0,
+     BURST + EVB_KEY_BATCH_MOST},
+    {"*3\r\n:1\r\n$0\r\n\r\n:0\r\n", BURST, 0, 0, BURST + EVB_KEY_BATCH_MOST},
+    {"-BUSY Redis is busy\r\n", BURST - EVB_KEY_BATCH_MOST, EVB_KEY_BATCH_MOST, 0, BURST},
+    {"", 0, 0, BURST, EVB_KEY_BATCH_MOST},
+};
+
+START_TEST(each_lease_of_a_batch_is_answered_once)
+{
+    struct evb_key_batch batch = {0};
+    struct evb_key_lease leases[BURST];
+    char *names[BURST], id[16];
+    memset(results, 0, sizeof results);
+    answered = 0;
+    script_known = true;
+    answer_with(trials[_i].reply, 1);
+    evb_loop_begin(&bus->loop);
+    for (int i = 0; i < BURST; i++) {
+        leases[i] = (struct evb_key_lease){.owner = "me", .ttl_ms = 1000, .fn = count_result};
+        snprintf(id, sizeof id, "%d", i);
+        names[i] = evb_key_lease_name(&leases[i], "c:", id, "t", "");
+        ck_assert(
+            evb_key_batch_add(&batch, &bus->partition->redis.asks, &leases[i], EVB_KEY_LEASE_TAKE));
+    }
+    evb_key_batch_send(&batch);
+    evb_loop_end(&bus->loop);
+    if (trials[_i].lost) {
+        ck_assert(run_until(base, is_tried, NULL, suite_patience(10000)));
+        scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
+    }
+    ck_assert(run_until(base, is_answered, NULL, suite_patience(10000)));
+    ck_assert_int_eq(results[EVB_KEY_LEASE_OK], trials[_i].ok);
+    ck_assert_int_eq(results[EVB_KEY_LEASE_PASSES], trials[_i].passes);
+    ck_assert_int_eq(results[EVB_KEY_LEASE_LOST], trials[_i].lost);
+    ck_assert_int_eq(script_calls, trials[_i].calls);
+    for (int i = 0; i < BURST; i++)
+        evb_free(names[i]);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("redis_claim");
@@ -140,5 +208,6 @@ int main(void)
     tcase_add_test(tests, script_is_flushed);
     tcase_add_test(tests, one_at_a_time);
     tcase_add_test(tests, link_is_lost);
+    tcase_add_loop_test(tests, each_lease_of_a_batch_is_answered_once, 0, (int)EVB_COUNT(trials));
     return run(suite);
 }
