@@ -19,98 +19,83 @@
 -- The type of an event with a bare id ends with a space and the message's digest. Release 0.3.0 claims such an event
 -- by the plain key, which has no digest, so that key is set to "done". Without its note, it stands for all digests.
 
-local key, id_key, note_key, plain_key, plain_note_key, verb, owner, ms, event_type -- of the current claim
-local of_id, first_done -- the value of id_key, and the type in its note
-
--- Returns the key that decides who has the claim, and its value.
-local function find_holder()
-  local holder, there = key, redis.call('GET', key)
-  local note = of_id and redis.call('GET', note_key)
-  first_done = of_id == 'done' and note and string.match(note, '^done (.*)$')
-  local is_foreign = of_id and not first_done and note ~= of_id and of_id ~= owner
-  if of_id and first_done == event_type or is_foreign and there ~= 'done' then return id_key, of_id end
-  if there or not plain_key then return holder, there end
-  if first_done == string.match(event_type, '^%S+') then return id_key, of_id end
-  return plain_key, not redis.call('GET', plain_note_key) and redis.call('GET', plain_key)
-end
-
 local function refuse(holder, there)
   local left = redis.call('PTTL', holder)
   local length = #there == 33 and string.match(there, '^%x+%-(%x%x%x%x%x%x)%x+$')
   length = length and tonumber(length, 16) or left
   if left > length then
-    redis.pcall('PEXPIRE', holder, length) -- as in hold()
+    redis.pcall('PEXPIRE', holder, length) -- as below
     redis.call('SET', holder, there, 'PX', length)
     left = length
   end
   return there == 'done' and 2 or 0, there, left
 end
 
--- The note is written second, so that it does not expire first.
-local function hold_id(value, note)
-  local lifetime = first_done and string.format('%.0f', math.max(redis.call('PTTL', id_key), tonumber(ms))) or ms
-  redis.call('SET', id_key, value, 'PX', lifetime)
+-- The note is written second, so that it does not expire first. `keeps`: a longer time to live stays.
+local function set_with_note(key, value, note_key, note, ms, keeps)
+  local lifetime = keeps and string.format('%.0f', math.max(redis.call('PTTL', key), tonumber(ms))) or ms
+  redis.call('SET', key, value, 'PX', lifetime)
   redis.call('SET', note_key, note, 'PX', lifetime)
 end
 
-local function hold()
-  redis.pcall('PEXPIRE', key, ms) -- lets SET run at maxmemory (oom.lua)
-  if plain_key then
-    local lifetime = string.format('%.0f', math.max(redis.call('PTTL', plain_key), tonumber(ms)))
-    redis.call('SET', plain_key, 'done', 'PX', lifetime)
-    redis.call('SET', plain_note_key, '1', 'PX', lifetime)
-  end
-  if note_key and verb == 'done' and (first_done or '') == '' then
-    hold_id('done', 'done ' .. event_type)
-    redis.call('DEL', key)
-    return
-  end
-  if note_key and verb == 'take' then
-    if of_id and of_id ~= owner then hold_id('done', 'done ' .. (first_done or '')) else hold_id(owner, owner) end
-  end
-  redis.call('SET', key, verb == 'done' and 'done' or owner, 'PX', ms)
-end
+-- One function with parameters, because closures would add a fifth to the cost of a lost claim.
+local function update(key, verb, owner, ms, event_type, id_key, note_key, plain_key, plain_note_key)
+  local of_id = id_key and redis.call('GET', id_key)
 
--- The usual event has no digest, and is the only one with its id: while id_key holds the caller's name, nobody else
--- has claimed any type. Returns the claim's previous owner or "", or nil if the general case applies, as it does when
--- SET fails at maxmemory.
-local function update_sole()
-  if verb == 'take' and not of_id and (redis.pcall('SET', key, owner, 'PX', ms, 'NX') or {}).ok then
-    hold_id(owner, owner)
-    return ''
-  elseif verb == 'done' and of_id == owner then
-    local was_held = redis.call('DEL', key) == 1 -- lets SET run at maxmemory
-    hold_id('done', 'done ' .. event_type)
-    return was_held and owner or ''
+  -- The usual event has no digest, and is the only one with its id: while id_key holds the caller's name, nobody else
+  -- has claimed any type. At maxmemory SET fails, and the general case applies.
+  local is_usual = id_key and not plain_key
+  if is_usual and verb == 'take' and not of_id and (redis.pcall('SET', key, owner, 'PX', ms, 'NX') or {}).ok then
+    set_with_note(id_key, owner, note_key, owner, ms)
+    return 1, '', 0
+  elseif is_usual and verb == 'done' and of_id == owner then
+    local was_held = redis.call('DEL', key) == 1 -- lets SET run at maxmemory (oom.lua)
+    set_with_note(id_key, 'done', note_key, 'done ' .. event_type, ms)
+    return 1, was_held and owner or '', 0
   end
-end
 
-local function update()
-  of_id, first_done = id_key and redis.call('GET', id_key), nil
-  local previous = id_key and not plain_key and update_sole()
-  if previous then return 1, previous, 0 end
-  local holder, there = find_holder()
+  local note = of_id and redis.call('GET', note_key)
+  local first_done = of_id == 'done' and note and string.match(note, '^done (.*)$')
+  if of_id and first_done == event_type then return refuse(id_key, of_id) end
+  local holder, there = key, redis.call('GET', key)
+  local is_foreign = of_id and not first_done and note ~= of_id and of_id ~= owner
+  if is_foreign and there ~= 'done' or plain_key and not there and first_done == string.match(event_type, '^%S+') then
+    holder, there = id_key, of_id
+  elseif plain_key and not there and not redis.call('GET', plain_note_key) then
+    holder, there = plain_key, redis.call('GET', plain_key)
+  end
   if there and there ~= owner then return refuse(holder, there) end
+
   if verb == 'release' then
     if of_id == owner then redis.call('DEL', id_key, note_key) end
     if there then redis.call('DEL', key) end
-  else
-    hold()
+    return 1, there or '', 0
   end
+  redis.pcall('PEXPIRE', key, ms) -- lets SET run at maxmemory
+  if plain_key then set_with_note(plain_key, 'done', plain_note_key, '1', ms, true) end
+  if id_key and verb == 'done' and (first_done or '') == '' then
+    set_with_note(id_key, 'done', note_key, 'done ' .. event_type, ms, first_done)
+    redis.call('DEL', key)
+    return 1, there or '', 0
+  elseif id_key and verb == 'take' and of_id and of_id ~= owner then
+    set_with_note(id_key, 'done', note_key, 'done ' .. (first_done or ''), ms, first_done)
+  elseif id_key and verb == 'take' then
+    set_with_note(id_key, owner, note_key, owner, ms)
+  end
+  redis.call('SET', key, verb == 'done' and 'done' or owner, 'PX', ms)
   return 1, there or '', 0
 end
 
-local reply, key_at, reply_at = {}, 1, 1
+local reply, key_at, reply_at = {false, false, false}, 1, 1
 for at = 1, #ARGV, 4 do
-  verb, owner, ms, event_type = ARGV[at], ARGV[at + 1], ARGV[at + 2], ARGV[at + 3]
-  if event_type then
-    id_key, note_key, plain_key, key_at = KEYS[key_at], KEYS[key_at + 1], nil, key_at + 2
-    if KEYS[key_at] ~= note_key .. event_type then
-      plain_key, plain_note_key, key_at = KEYS[key_at], KEYS[key_at + 1], key_at + 2
-    end
+  local event_type, id_key, note_key, plain_key, plain_note_key = ARGV[at + 3], nil, nil, nil, nil
+  if event_type then id_key, note_key, key_at = KEYS[key_at], KEYS[key_at + 1], key_at + 2 end
+  if event_type and #KEYS[key_at] < #note_key + #event_type then -- it lacks the digest
+    plain_key, plain_note_key, key_at = KEYS[key_at], KEYS[key_at + 1], key_at + 2
   end
-  key = KEYS[key_at]
-  reply[reply_at], reply[reply_at + 1], reply[reply_at + 2] = update()
+  local verb, owner, ms = ARGV[at], ARGV[at + 1], ARGV[at + 2]
+  reply[reply_at], reply[reply_at + 1], reply[reply_at + 2] =
+      update(KEYS[key_at], verb, owner, ms, event_type, id_key, note_key, plain_key, plain_note_key)
   key_at, reply_at = key_at + 1, reply_at + 3
 end
 return reply
