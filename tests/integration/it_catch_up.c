@@ -2,6 +2,7 @@
  * bytes. */
 #include "features/replay/replay_state.h"
 #include "harness/bus.h"
+#include "harness/clock.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
@@ -73,7 +74,7 @@ static int handle_in_order(evbus_sub *sub, evbus_event *event, void *user)
     ck_assert_int_eq(atoi(evbus_event_data(event, NULL) + 1), handled);
     reader->page.least = reader->page.most = WINDOW;
     reader->budget = 1 << 20;
-    reader->asks->round_trip_us = scenario == SPACED ? 20000 : 1;
+    reader->asks->round_trip_us = reader->pipeline.took_us = scenario == SPACED ? 20000 : 1;
     if (reader->pipeline.count > deepest)
         deepest = reader->pipeline.count;
     if (reader->pipeline.misses > misses)
@@ -153,6 +154,75 @@ START_TEST(risen_latency_does_not_shrink_the_pages)
 }
 END_TEST
 
+/* ---- the widest window ---- */
+
+enum { SMALL = 6 * EVB_PREFETCH_MOST, GROWN_BYTES = 20 << 20, BACKLOG_BYTES = 4 << 20 };
+/* What is in flight of one window while a page of it is being delivered. */
+enum { ONE_WINDOW = EVB_PREFETCH_MOST - EVB_PREFETCH_MOST / EVB_PIPELINE_DEPTH };
+
+static const struct wide_case {
+    const char *options;
+    int grown_size; /* of the events after the small ones; 0: there are none */
+    bool slows;     /* in the second half */
+    int in_flight_least, in_flight_most;
+} wide_cases[] = {
+    {"durable=d from=all deliver=inline", 0, false, ONE_WINDOW + 1, 2 * EVB_PREFETCH_MOST},
+    {"durable=d from=all deliver=inline size=3000", 0, false, 1, 3000},
+    {"durable=d from=all", 0, true, 0, 2 * EVB_PREFETCH_MOST},
+    {"durable=d from=all", 250000, true, 0, 2 * EVB_PREFETCH_MOST},
+    {"durable=d from=all", 1000000, false, 0, 2 * EVB_PREFETCH_MOST},
+};
+static atomic_int widest;
+
+/* Runs on the loop, and sets the window and the budget to their maximum. A handler that blocks the
+ * loop for 30 ms makes the rest of its page wait in the backlog. */
+static int handle_at_full_width(evbus_sub *sub, evbus_event *event, void *user)
+{
+    const struct wide_case *wide = user;
+    struct evb_reader *reader = &evb_replay_of(sub)->reader;
+    ck_assert_int_eq(atoi(evbus_event_data(event, NULL) + 1), handled);
+    reader->page.least = EVB_PREFETCH_MOST;
+    reader->budget = EVB_PACING_MOST_BYTES;
+    reader->pipeline.took_us = 0;
+    if (reader->pipeline.entries > widest)
+        widest = (int)reader->pipeline.entries;
+    pthread_mutex_lock(&sub->lock);
+    struct evb_fill fill = evb_sub_fill(sub);
+    pthread_mutex_unlock(&sub->lock);
+    if (fill.events > EVB_PREFETCH_MOST || fill.bytes > BACKLOG_BYTES)
+        ck_abort_msg("the backlog has %ld events, %ld bytes", (long)fill.events, (long)fill.bytes);
+    if (wide->slows && handled > SMALL / 2 && handled % (handled < SMALL ? 500 : 10) == 0)
+        nap_us(30000);
+    handled++;
+    return 0;
+}
+
+/* Redis would close the connection if more than 6 MiB of pages waited there. With the backlog and
+ * the page that is being delivered, a reader therefore has less than 16 MiB. */
+START_TEST(the_widest_window_keeps_the_limits)
+{
+    static char data[1000100];
+    struct wide_case wide = wide_cases[_i];
+    int total = SMALL + (wide.grown_size ? GROWN_BYTES / wide.grown_size : 0);
+    server = server_start("client-output-buffer-limit normal 6mb 0 0");
+    publisher = server_bus(server, NULL);
+    expect_connected(publisher, SOON);
+    for (int n = 0; n < total; n++) {
+        snprintf(data, sizeof data, "[%d,\"%*s\"]", n, n < SMALL ? 0 : wide.grown_size, "");
+        bus_publish(publisher, "row", data);
+    }
+    ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
+    bus = server_bus(server, "lease.ttl", lease_ttl, NULL);
+    bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
+    bus_subscribe(bus, "row", wide.options, handle_at_full_width, &wide);
+    expect_count(&handled, total, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "connects"), 1);
+    ck_assert_int_ge(widest, wide.in_flight_least);
+    ck_assert_int_le(widest, wide.in_flight_most);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("catch_up");
@@ -160,6 +230,7 @@ int main(int argc, char **argv)
     suite_set_timeout(tests, 120);
     tcase_add_loop_test(tests, pipelined_pages_deliver_each_event_once_in_order, 0, SCENARIOS);
     tcase_add_test(tests, pages_stay_within_the_budget);
+    tcase_add_loop_test(tests, the_widest_window_keeps_the_limits, 0, (int)EVB_COUNT(wide_cases));
     suite_add_tcase(suite, tests);
     suite_add_realtime(suite, "realtime", risen_latency_does_not_shrink_the_pages, 120);
     return suite_run(suite, argc, argv);

@@ -238,7 +238,9 @@ static void fit_backlog(struct evb_replay *replay, int64_t page)
         evb_sub_resize(replay->sub, page > replay->size ? page : replay->size);
 }
 
-/* The entries that the reader has only added to the backlog are not finished yet. */
+/* The entries that the reader has only added to the backlog are not finished yet. A handler that
+ * keeps up with a large window gets a second one in flight. The backlog does not grow for that: if
+ * the handler slows down, the entries that do not fit are read again. */
 static int64_t page_size(struct evb_replay *replay)
 {
     int64_t unstarted = evb_sub_unstarted(replay->sub);
@@ -247,8 +249,14 @@ static int64_t page_size(struct evb_replay *replay)
     replay->reader.page.max_bytes = evb_sub_max_bytes(replay->sub);
     int64_t page = evb_reader_page_size(&replay->reader);
     int64_t in_flight = replay->reader.pipeline.entries;
-    fit_backlog(replay, in_flight && unstarted + in_flight > page ? unstarted + in_flight : page);
-    int64_t slots = evb_sub_free_slots(replay->sub, page); /* for a handler that slows down */
+    int64_t kept = in_flight ? unstarted + in_flight : 0; /* keeps its size for them, but no more */
+    kept = kept < replay->sub->max_events ? kept : replay->sub->max_events;
+    fit_backlog(replay, kept > page ? kept : page);
+    bool keeps_up = unstarted == 0 && page > EVB_PREFETCH_MOST / 2;
+    int64_t wanted = keeps_up ? 2 * page : page;
+    if (keeps_up && replay->size_most > replay->size)
+        return wanted;
+    int64_t slots = evb_sub_free_slots(replay->sub, wanted); /* for a handler that slows down */
     return slots > EVB_READER_PAGE_LEAST ? slots : EVB_READER_PAGE_LEAST;
 }
 

@@ -2,7 +2,7 @@
 #include "redis/history/pacing.h"
 #include <string.h>
 
-enum { LEAST_BYTES = 4 << 10, FIRST_BYTES = 128 << 10, MOST_BYTES = 5 << 19 };
+enum { LEAST_BYTES = 4 << 10, FIRST_BYTES = 128 << 10 };
 enum { TARGET_US = EVB_PACING_MS * 1000, TARGET_MOST_US = 1500000 };
 enum { TARGET_TRIPS = 4 }; /* single pages then leave the link idle for a fifth of the time */
 enum { GROWTH = 16 };      /* a traffic shaper lets a short burst pass at full speed */
@@ -39,7 +39,7 @@ static int64_t fit_link(int64_t budget, const struct evb_transfer *transfer, int
         return max(min(scaled / unblocked_us, budget), LEAST_BYTES);
     int64_t proven = scaled / max(most_us, target_us / GROWTH);
     int64_t likely = scaled / max(least_us, target_us / 2);
-    return min(max(max(proven, likely), budget), MOST_BYTES);
+    return min(max(max(proven, likely), budget), EVB_PACING_MOST_BYTES);
 }
 
 /* A delay that endangers leases may also come from the server or a proxy. Whatever its cause, it
@@ -61,14 +61,17 @@ int64_t evb_pipeline_page(int64_t room, int64_t budget, int64_t entry_bytes)
     return entries > PAGE_LEAST ? entries : 0;
 }
 
-/* The interval leaves some slack, because timers are coarse. */
+/* The time beyond the round trip may also be a rise in latency, so it can delay only one page of
+ * the pipeline. The shortest interval leaves some slack, because timers are coarse. */
 int64_t evb_pipeline_wait_ms(const struct evb_pipeline *pipeline, int64_t now_us,
                              int64_t round_trip_us)
 {
     if (pipeline->count == 0)
         return 0;
-    int64_t due_us =
-        pipeline->pages[pipeline->count - 1].sent.at_us + round_trip_us / (EVB_PIPELINE_DEPTH + 1);
+    int64_t work_us =
+        min(pipeline->took_us - round_trip_us, pipeline->took_us / (EVB_PIPELINE_DEPTH - 1));
+    int64_t interval_us = max(work_us, round_trip_us / (EVB_PIPELINE_DEPTH + 1));
+    int64_t due_us = pipeline->pages[pipeline->count - 1].sent.at_us + interval_us;
     return max(due_us - now_us, 0) / 1000;
 }
 

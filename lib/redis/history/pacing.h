@@ -9,7 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { EVB_PACING_MS = 250, EVB_PIPELINE_DEPTH = 4 };
+enum { EVB_PACING_MS = 250, EVB_PACING_MOST_BYTES = 4 << 20, EVB_PIPELINE_DEPTH = 4 };
 
 struct evb_transfer {      /* of one reply */
     int64_t bytes;         /* including the reader's replies that were ahead of it */
@@ -40,6 +40,7 @@ struct evb_pipeline { /* consecutive pages that are in flight together */
     uint64_t end;        /* the number of the last requested entry */
     uint64_t last;       /* that of the newest entry, according to the latest reply */
     int64_t entry_bytes; /* the average in that reply */
+    int64_t took_us;     /* from its request to its arrival */
     int misses;          /* times that it was discarded */
     int rest;            /* single pages to read before the next attempt */
 };
@@ -47,9 +48,9 @@ struct evb_pipeline { /* consecutive pages that are in flight together */
 /* The entries of one pipelined page, if `room` entries of `entry_bytes` are wanted in all. 0: the
  * pages would be too small to be worth it. */
 int64_t evb_pipeline_page(int64_t room, int64_t budget, int64_t entry_bytes);
-/* How long the next request should wait. Redis runs commands that arrive together before it has
- * sent their replies, so only pages that are spread over the round trip overlap with the
- * transfer. */
+/* How long the next request should wait. Redis sends little of a reply while it has commands to
+ * run, so pages overlap with the transfer only if they are spread over the round trip, and no
+ * closer together than the time that Redis needs for one. */
 int64_t evb_pipeline_wait_ms(const struct evb_pipeline *pipeline, int64_t now_us,
                              int64_t round_trip_us);
 void evb_pipeline_push(struct evb_pipeline *pipeline, int64_t entries, struct evb_sent sent);

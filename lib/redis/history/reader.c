@@ -319,6 +319,7 @@ static void note_transfer(struct evb_reader *reader, int64_t bytes, struct evb_s
                                     .round_trip_us = reader->asks->round_trip_us,
                                     .blocked_us =
                                         evb_loop_longest_ms(reader->asks->link->loop) * 1000};
+    reader->pipeline.took_us = transfer.took_us;
     reader->budget =
         evb_pacing_next_budget(reader->budget, &transfer, reader->stream->set.lease_ms);
 }
