@@ -102,8 +102,8 @@ const struct bench_row bench_rows[] = {
     FLEET("many.jobs", "the same, as jobs", "publishers=64 " JOBS, 0.8),
     FLEET("far.jobs", "jobs, 20 ms round trip", "delay=20 " JOBS, 0.8),
     FLEET("far.chain", "jobs with follow-ups, 20 ms", "delay=20 jobs=chained", 1),
-    FLEET("far.claims", "claims, 20 ms, vs JetStream's jobs", "delay=20 jobs=claimed", 0.4),
-    FLEET("far.catchup", "durable catching up, 20 ms", "delay=20 backlog=200000", 0.6),
+    FLEET("far.claims", "claims, 20 ms, vs JetStream's jobs", "delay=20 jobs=claimed", 0.6),
+    FLEET("far.catchup", "durable catching up, 20 ms", "delay=20 backlog=200000", 0.65),
 };
 
 const size_t bench_row_count = sizeof bench_rows / sizeof *bench_rows;
