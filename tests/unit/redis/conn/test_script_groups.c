@@ -11,12 +11,12 @@
 static long long allocated_by(enum evb_script script, const char *const word[], size_t count)
 {
     struct evb_buf text = {0}, words = {0};
-    evb_buf_printf(&text,
-                   "%slocal function run() %s end collectgarbage('stop') "
-                   "local before = collectgarbage('count') run() "
-                   "local used = collectgarbage('count') - before collectgarbage('restart') "
-                   "return math.floor(used * 1024)",
-                   scripts.head, evb_script_texts[script]);
+    evb_buf_printf(&text, "%slocal function run() ", scripts.head);
+    for (size_t i = 0; evb_script_part(script, i); i++)
+        evb_buf_text(&text, evb_script_part(script, i));
+    evb_buf_text(&text, " end collectgarbage('stop') local before = collectgarbage('count') run() "
+                        "local used = collectgarbage('count') - before collectgarbage('restart') "
+                        "return math.floor(used * 1024)");
     evb_buf_printf(&words, "*%zu\r\n", 2 + count);
     evb_script_word(&words, "EVAL", 4);
     evb_script_word(&words, text.data, text.length);
