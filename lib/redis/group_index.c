@@ -180,11 +180,9 @@ static void declare_patterns(struct evb_grouped *grouped, struct evb_item *const
                              size_t count, struct evb_words *keys, struct evb_buf *matches)
 {
     const struct evb_group_types *types = &grouped->types;
-    bool is_exact =
-        matches && types->pattern_count && !grouped->reading && !grouped->anew && !grouped->deaf;
+    bool is_exact = matches && types->pattern_count;
     if (is_exact)
-        evb_buf_printf(matches, " %zu\n%s", types->list_length,
-                       types->patterns[types->pattern_count - 1].field[ROW].ptr);
+        evb_buf_printf(matches, " %s ", types->list_digest);
     for (size_t i = 0; i < types->pattern_count; i++) {
         const struct evb_text *field = types->patterns[i].field;
         if (!matches_any(&types->patterns[i], items, count, is_exact))
@@ -300,7 +298,10 @@ static bool take_patterns(const struct evb_grouped *grouped, struct evb_group_ty
     types->patterns =
         count && !texts.failed ? evb_alloc(count * sizeof *types->patterns + texts.length) : NULL;
     types->pattern_count = types->patterns ? count : 0;
-    types->list_length = (size_t)(end - list);
+    struct evb_sha1 sha;
+    evb_sha1_init(&sha);
+    evb_sha1_add(&sha, list, (size_t)(end - list));
+    evb_sha1_end(&sha, types->list_digest);
     if (types->patterns) {
         const char *at = memcpy(types->patterns + count, texts.data, texts.length);
         for (size_t i = 0; i < count * FIELDS; i++, at += strlen(at) + 1)

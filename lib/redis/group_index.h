@@ -7,6 +7,7 @@
  */
 #ifndef EVB_REDIS_GROUPED_H
 #define EVB_REDIS_GROUPED_H
+#include "base/sha1.h"
 #include "base/map.h"
 #include "redis/history/stream.h"
 
@@ -31,7 +32,8 @@ struct evb_group_types {
     int64_t soonest_ms; /* Unix time: when the first group is over; INT64_MAX */
     int64_t seen_ms;    /* Unix time: when a bus was last recorded as connected; 0: never */
     struct evb_pattern_group *patterns; /* owned: the rows of the list of pattern groups */
-    size_t pattern_count, list_length;  /* rows and bytes */
+    size_t pattern_count;
+    char list_digest[EVB_SHA1_TEXT]; /* of those rows */
 };
 
 struct evb_grouped {

@@ -1,5 +1,6 @@
 /* test_script_groups.c - the shortcuts that keep scripts cheap beside many groups and members. */
 #include "base/list.h"
+#include "base/sha1.h"
 #include "fixtures/script.h"
 
 #define REGISTRY "group:{0}"
@@ -29,23 +30,26 @@ static long long allocated_by(enum evb_script script, const char *const word[], 
 
 /* ---- publishing ---- */
 
-/* What a publisher says after it has found no group for "c.x" in the list ROW_A ROW_B. */
-#define NONE_MATCHES "0 28\n" ROW_B
-
 static const char *const changed_lists[] = {
-    ROW_A ROW_B ROW_C, ROW_B ROW_C, ROW_A ROW_C, ROW_C ROW_A ROW_B, ROW_C,
+    ROW_A ROW_B ROW_C, ROW_B ROW_C, ROW_A ROW_C, ROW_C ROW_B, ROW_C ROW_A ROW_B, ROW_C,
 };
 
+/* The publisher has found no group for "c.x" in the list ROW_A ROW_B. */
 static const char *append_beside(const char *list)
 {
+    char digest[EVB_SHA1_TEXT], told[50];
+    struct evb_sha1 sha;
+    evb_sha1_init(&sha);
+    evb_sha1_add(&sha, ROW_A ROW_B, strlen(ROW_A ROW_B));
+    evb_sha1_end(&sha, digest);
+    snprintf(told, sizeof told, "0 %s ", digest);
     server_command(server, "HSET " REGISTRY " %s 1 (patterns) %s", "", list);
-    return run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", REGISTRY, "0", "1", NONE_MATCHES,
-               "60000", "100", "1000000", "p:c.x", "{", NULL);
+    return run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", REGISTRY, "0", "1", told, "60000", "100",
+               "1000000", "p:c.x", "{", NULL);
 }
 
 START_TEST(an_outdated_list_is_corrected)
 {
-    ck_assert_int_eq(strlen(ROW_A ROW_B), 28);
     ck_assert_msg(strstr(append_beside(changed_lists[_i]), "{GROUPS (patterns) "), "%s", story);
     ck_assert_ptr_nonnull(strstr(story, changed_lists[_i]));
     ck_assert_int_eq(server_command(server, "XLEN s"), 0);

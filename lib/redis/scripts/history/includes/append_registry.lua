@@ -2,10 +2,8 @@
 -- there may be any.
 --
 -- Searching the list of pattern groups (patterns.lua) would cost more than the event, so the publisher does that in
--- its copy. It appends to `told` a space, the copy's length, a line feed, its last row, and the rows that match. Rows
--- are only removed or appended, so a list with that length and last row is the same, unless that row's group was
--- removed and listed again after another of just the missing length. Each listing sends a notice, after which the
--- publisher appends nothing until it has read the list again.
+-- its copy. It appends to `told` the copy's SHA-1 digest and the rows that match, each after a space. A version
+-- number would be cheaper, but members of earlier releases change the list without one.
 --
 --@reads ARGV, KEYS, call, done, events, first, messages, state, stores_any, stream, tags
 --@assigns groups, serves_patterns
@@ -30,11 +28,8 @@ for i = 6, list and #KEYS or 0 do
 end
 local candidates = list or ''
 if list then
-  local length, last_row, at = string.match(ARGV[3], ' (%d+)(\n[^\n]*\n)()')
-  if length and #list == length + 0 and
-      string.sub(#list < #last_row and '\n' .. list or list, -#last_row) == last_row then
-    candidates = string.sub(ARGV[3], at)
-  end
+  local digest, matching = string.match(ARGV[3], '^%d+ (%x+) (.*)')
+  if digest and digest == redis.sha1hex(list) then candidates = matching end
   serves_patterns = true
 end
 
