@@ -423,7 +423,9 @@ static bool has_room(evbus_sub *sub, const evbus_event *event, unsigned how, boo
     bool fits = fill.events < fill.max_events && fill.bytes + event->size <= fill.max_bytes;
     if (how & EVB_ALLOWED || fits || event->size > fill.max_bytes)
         return true;
-    *edge = became_slow(sub, 0, 0);
+    bool is_read_ahead = sub->source == EVB_SOURCE_HISTORY && how & EVB_FROM_HISTORY &&
+                         fill.events >= fill.max_events;
+    *edge = !is_read_ahead && became_slow(sub, 0, 0);
     return false;
 }
 

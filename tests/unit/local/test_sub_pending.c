@@ -620,6 +620,21 @@ START_TEST(slow_is_told)
 }
 END_TEST
 
+/* A reader may request more than the backlog holds, and reads the rest again. */
+START_TEST(reading_ahead_is_not_slowness)
+{
+    evbus_sub *sub = watched(ways[_i], 6);
+    deliver_numbers(sub, 0, 6);
+    sub->source = EVB_SOURCE_HISTORY;
+    ck_assert(!evb_sub_put(sub, numbered(6), EVB_MAY_LAG | EVB_FROM_HISTORY));
+    expect("");
+    ck_assert(!evb_sub_put(sub, numbered(6), EVB_MAY_LAG));
+    expect("slow:6 ");
+    end(sub);
+    close_base();
+}
+END_TEST
+
 /* An event that tells of a slow one makes nobody slow, but counts where somebody is. */
 START_TEST(told_of_slow_ones)
 {
@@ -902,6 +917,7 @@ int main(void)
     tests = unit_case(suite, "full");
     tcase_add_checked_fixture(tests, begin_base, NULL);
     tcase_add_loop_test(tests, slow_is_told, 0, 2);
+    tcase_add_loop_test(tests, reading_ahead_is_not_slowness, 0, 2);
     tcase_add_loop_test(tests, told_of_slow_ones, 0, 2);
     tcase_add_loop_test(tests, no_memory, 0, 2);
     tcase_add_loop_test(tests, may_lag, 0, 4);
