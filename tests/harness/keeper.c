@@ -270,8 +270,9 @@ static void read_on(struct keeper *keeper, FILE *out, char **word)
     put_word(out, end - at == most ? "more" : "end");
     put_word(out, "%d.5", keeper->epoch);
     put_word(out, "%ld-%d", keeper->last_ms, keeper->last);
-    bool has_older = before == 0 && at > keeper->first;
-    fprintf(out, ":%d\r\n", next == before + 1 ? 0 : has_older ? -1 : keeper->begun);
+    long older_ms = at > keeper->first ? 1 : keeper->gone == next - 1 ? keeper->gone_ms : 0;
+    long hint = before == 0 && older_ms ? -older_ms : keeper->begun;
+    fprintf(out, ":%ld\r\n", next == before + 1 ? 0 : hint);
     for (; at < end; at++) {
         put_word(out, "%ld-%d", keeper->entry[at].ms, keeper->entry[at].n);
         put_word(out, "%s", keeper->entry[at].channel);

@@ -467,9 +467,11 @@ static bool lacks_owed_events(const struct evb_reader *reader, const struct evb_
                               struct evb_position next)
 {
     const struct evb_stream_facts *facts = &reader->stream->facts;
-    struct evb_position before = facts->last.n == next.n - 1 ? facts->last : facts->gone;
-    return next.n > 1 && page->item[3]->integer >= 0 && next.ms >= reader->owed_ms &&
-           (before.n != next.n - 1 || before.ms >= reader->owed_ms);
+    int64_t hint = page->item[3]->integer; /* see read.lua */
+    if (next.n <= 1 || hint == -1 || next.ms < reader->owed_ms)
+        return false;
+    uint64_t before_ms = facts->last.n == next.n - 1 ? facts->last.ms : next.ms;
+    return (hint < 0 ? -(uint64_t)hint : before_ms) >= reader->owed_ms;
 }
 
 /* Reports a loss between the reader's time and `next`. False: a hook stopped the reader. */
@@ -478,7 +480,7 @@ static bool check_time(struct evb_reader *reader, const struct evb_reply *page,
 {
     if (!lacks_owed_events(reader, page, next))
         return true;
-    bool is_evicted = (uint64_t)page->item[3]->integer >= next.n - 1;
+    bool is_evicted = page->item[3]->integer >= (int64_t)next.n - 1;
     int64_t from_ms = evb_cursor_time(reader->cursor, (struct evb_position){reader->owed_ms, 0});
     reader->exact = true; /* it is reported once */
     return tell_lost(reader, &(struct evb_lost){is_evicted ? EVB_LOSS_EVICTED : EVB_LOSS_TRIMMED,

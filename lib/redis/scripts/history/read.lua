@@ -8,8 +8,9 @@
 --        that are left out then count as entries too, so the caller knows where the page ends before it arrives. If
 --        the event cannot be found cheaply, the page is empty.
 -- reply  {"more" or "end", epoch, last position, entries before this stream was made (only if the first entry is not
---        the next; -1 if the start is only a time and an older entry is still stored), position, channel,
---        envelope, position, ...}
+--        the next), position, channel, envelope, position, ...}
+--        If the start is only a time, that count is -1 if the entry before the page is still stored, or minus that
+--        entry's time if it has expired.
 --        Reading back: {"more" or "end", "", the oldest position left out or "0-0", 0, ...}
 --        Reading forward, only the filter's patterns apply. Consecutive events that it leaves out share one row, so
 --        that the caller still notices a gap: last position, "", first position. If the position to begin with is
@@ -29,7 +30,7 @@ local reply_room, by_number = tonumber(ARGV[filter_at + 7] or room), string.sub(
 --@include includes/unfold.lua
 --@include includes/filter.lua
 
-local row = (back and redis.pcall or redis.call)('HMGET', state, 'epoch', 'last', 'oldest', 'large', 'bundled')
+local row = (back and redis.pcall or redis.call)('HMGET', state, 'epoch', 'last', 'oldest', 'large', 'bundled', 'gone')
 local epoch, last, newest_large, bundled = row[1] or '', row[2] or '0-0', tonumber(row[4] or 0), row[5] or ''
 local total, before = number_of(last), tonumber(string.match(from, '%d+$') or '0')
 if string.sub(from, 1, 1) ~= '(' then before = math.max(0, before - 1) end
@@ -169,6 +170,8 @@ if has_withheld then reply[1] = 'large' end
 local next_number = reply[5] and number_of(reply[reply[6] == '' and 7 or 5]) or total + 1
 if not back and next_number ~= before + 1 then
   local top, _, begun = oldest(total, read_only)
-  reply[4] = before == 0 and top ~= '' and number_of(top) < next_number and -1 or begun
+  local expired_ms = row[6] and number_of(row[6]) == next_number - 1 and time_of(row[6])
+  local older_ms = top ~= '' and number_of(top) < next_number and 1 or expired_ms
+  reply[4] = before == 0 and older_ms and -older_ms or begun
 end
 return reply

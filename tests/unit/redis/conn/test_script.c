@@ -456,6 +456,19 @@ START_TEST(reads_what_is_behind_a_hole)
 }
 END_TEST
 
+START_TEST(reads_from_a_time)
+{
+    fill(2);
+    server_command(server, "XADD s 3000-3 c a e {3}");
+    server_command(server, "HSET t last 3000-3");
+    ck_assert_str_eq(READ("(2000-0", "1", "+", "9", "1000"), "{end E 3000-3 -1 3000-3 a {3}}");
+    server_command(server, "XTRIM s MAXLEN 1");
+    ck_assert_str_eq(READ("(2000-0", "1", "+", "9", "1000"), "{end E 3000-3 0 3000-3 a {3}}");
+    server_command(server, "HSET t gone 1000-2");
+    ck_assert_str_eq(READ("(2000-0", "1", "+", "9", "1000"), "{end E 3000-3 -1000 3000-3 a {3}}");
+}
+END_TEST
+
 /* Read in pieces inside: none is left out or comes twice, either way. */
 START_TEST(reads_many)
 {
@@ -1038,6 +1051,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, fence_is_refused);
     tcase_add_loop_test(tests, reads, 0, (int)EVB_COUNT(pages));
     tcase_add_test(tests, reads_what_is_behind_a_hole);
+    tcase_add_test(tests, reads_from_a_time);
     tcase_add_test(tests, reads_many);
     tcase_add_test(tests, reads_strange_things);
     tcase_add_test(tests, lease);
