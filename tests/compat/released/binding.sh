@@ -2,7 +2,7 @@
 # Runs a release's own tests of one binding with the library in B. Called through a link, whose name selects the run:
 #   binding_LANGUAGE_RELEASE   with the binding and the headers of that release
 #   programs_LANGUAGE_RELEASE  with those of this tree; also runs the program of the release's README
-# exceptions.txt lists the tests that must fail with this tree's bindings.
+# exceptions.txt lists the tests that must fail.
 set -u
 . tests/harness/check.sh
 B=$(realpath "${B:-build}")
@@ -80,15 +80,17 @@ assemble() { # the package of $source, with the tests of the release
 }
 
 listed() { # the names of the tests for this language and release
-    sed -nE "s/^$language +([^ ]+,)?$release(,[^ ]+)? +//p" "$exceptions"
+    local prefix='(library +)?'
+    [ "$kind" = programs ] || prefix='library +'
+    sed -nE "s/^$prefix$language +([^ ]+,)?$release(,[^ ]+)? +//p" "$exceptions"
 }
 
 run_tests() {
-    local status failures must_fail='' problems
+    local status failures must_fail problems
     (cd "$package" && run) >"$work/log" 2>&1
     status=$?
     failures=$(sed -nE "s/$failure/\\1/p" "$work/log")
-    [ "$kind" = binding ] || must_fail=$(listed)
+    must_fail=$(listed)
     problems=$(
         grep -qE "$end" "$work/log" || echo 'The tests did not run to their end.'
         [ "$status" = 0 ] || [ -n "$failures" ] || echo "The tests ended with status $status."
