@@ -23,7 +23,7 @@ local redis = (function(real)
     return key and not declared[key] and name .. ' ' .. key
   end
   return {
-    error_reply = real.error_reply, acl_check_cmd = real.acl_check_cmd,
+    error_reply = real.error_reply, acl_check_cmd = real.acl_check_cmd, sha1hex = real.sha1hex,
     call = function(...)
       local what = undeclared(...)
       if what then error('UNDECLARED: ' .. what) end
