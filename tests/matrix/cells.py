@@ -74,6 +74,8 @@ FIXED = (
     "crawler/group/workers/defaults/redis-fills",  # a deadlock
     "crawler/ordered/workers/defaults/redis-fills",  # a deadlock with a nearly empty outbox
 )
+# A cell for each entry of exceptions.ini, which shows that the entry is still needed.
+EXCUSED = ("fan-out/group/loop/publish-wait/slow-subscriber",)
 
 Combination = tuple[tuple[int, str], ...]
 
@@ -154,7 +156,7 @@ def cover(size: int, seed: int, given: list[Cell]) -> Iterator[Cell]:
 
 def pairs() -> list[Cell]:
     fixed = [parse_cell(name) for name in FIXED]
-    return fixed + list(cover(2, 0, fixed))
+    return fixed + list(cover(2, 0, fixed)) + [parse_cell(name) for name in EXCUSED]
 
 
 def triples(seed: int) -> Iterator[Cell]:
