@@ -88,8 +88,9 @@ async function abandon(incident) {
 async function flush(incident) {
     publish(incident.name, 3);
     await until('the events are handled', 3, async () => (await get(incident.services[0], 'stats', true)).handled);
-    redis('flushall');
-    redis('client', 'kill', 'user', incident.name);
+    // Together, because a bus that sees the flush while it is connected has missed nothing.
+    const commands = ['multi', 'flushall', `client kill user ${incident.name}`, 'exec'];
+    run('sh', '-c', 's=$1; shift; printf "%s\\n" "$@" | redis-cli -s "$s"', 'sh', socket, ...commands);
 }
 
 // ---- processes ----
