@@ -119,7 +119,8 @@ class Ledger:
         """Repeating an item is not progress, so an endless redelivery does not keep a cell alive."""
         handled = {(sub, event.type, event.item) for (sub, name), calls in self.calls.items()
                    if (event := self.events.get(name)) and any(call.result == 0 for call in calls)}
-        return len(self.copies) + len(handled) + len(self.swept)
+        buried = {(event.type, event.item) for name in self.letters if (event := self.events.get(name))}
+        return len(self.copies) + len(handled) + len(buried) + len(self.swept)
 
     def has_logged(self, text: str) -> bool:
         return any(text in message for process in self.processes.values() for message in process.messages)

@@ -127,6 +127,7 @@ def check_patience() -> Iterator[Check]:
     story = Story("group").complete()
     before = story.ledger.progress()
     yield "a redelivery is not progress", story.handle().forward().ledger.progress() == before
+    yield "a dead letter is progress", story.log("sink.1", "letter s:59").ledger.progress() > before
     busy, starved, patience = Process("a.1"), Process("b.1"), Patience(10)
     for what, busy.ticks, starved.ticks, progress, over in (
             ("time alone does not count", 0, 0, 0, False), ("a starved process is awaited", 20, 9, 0, False),
