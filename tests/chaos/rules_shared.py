@@ -1,7 +1,7 @@
 """Rules for subscriptions that share a name: durable subscriptions, leaders, groups and claims."""
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from math import inf
 
@@ -154,12 +154,17 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
             and previous.end < gap.at < call.begin for gap in call.process.gaps):
         return ""  # evbus_groups(7): the checkpoint was on another master, and a rollback removed its position.
     saveable, troubles = max(saveable_from(run, previous), held_until(team, previous)), troubles_of(run, holder)
+    lapses = []
     if overlaps(rollback_spans(run), previous.begin, call.begin):  # Saving the checkpoint again needs the lease.
-        troubles += without_lease(previous.sub)
+        lapses = without_lease(previous.sub)
+        troubles += lapses
     if saveable < holder.closed < inf and holder.closing < replaced and \
             not overlaps(troubles, holder.closing - 1, holder.closed):
         return f"after {holder.name} had closed cleanly"
-    if sum(saveable < at < replaced and not overlaps(troubles, at, at) for at in holder.ticks) >= CHECKPOINT_TICKS:
+    # After each lapse, the holder starts again to look for a position of the new master.
+    ticks = Counter(sum(end < at for _, end in lapses) for at in holder.ticks
+                    if saveable < at < replaced and not overlaps(troubles, at, at))
+    if max(ticks.values(), default=0) >= CHECKPOINT_TICKS:
         return f"although {holder.name} had time to save its checkpoint"
     return ""
 

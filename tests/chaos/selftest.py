@@ -498,6 +498,8 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a repeat after closing", closed("c.1", 3.5) + call("d.1", 9, "durable", 2), "checkpoint-duplicates"),
     ("a leader had its lease after a rollback", LEADER_REPEATS, "checkpoint-duplicates"),
     ("a leader could not save again", LEADER_REPEATS + [gained(3.9, 7, "lost")], ""),
+    ("a leader kept losing its lease", LEADER_REPEATS + [
+        gained(3.5, 7, "lost"), gained(4, 7), gained(6, 7, "lost"), gained(6.1, 7), gained(7.8, 7, "lost")], ""),
     ("a group repeats", call("d.1", 5, "group", 2), "work-duplicates"),
     ("a group repeats after a kill", killed("c.1", 3.6) + call("d.1", 5, "group", 2), ""),
     ("one key in two members", ["-group p.1:2"] + call("d.1", 2.15, "group", 2), "key-exclusivity"),
