@@ -559,12 +559,7 @@ START_TEST(refusing_a_burst_costs_about_as_much_as_storing_it)
     middle_mute(middle);
     for (int n = 1; n <= BURST; n++)
         ck_assert_int_gt(publish_numbered(bus, "order.paid", 0, n), 0);
-    /* Without replies, the bus may leave a part of the burst unsent until the next event. */
-    struct wait wait = wait_for(SOON);
-    for (int n = BURST + 1; !has_executed(&(int){2 * BURST - CALL_EVENTS}); n++) {
-        ck_assert(wait_more(&wait));
-        ck_assert_int_gt(publish_numbered(bus, "order.paid", 0, n), 0);
-    }
+    ck_assert(until(has_executed, &(int){2 * BURST - CALL_EVENTS}, SOON));
     middle_cut(middle);
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), EVBUS_EFULL);
     ck_assert_int_eq(evbus_stat(bus, "kept"), BURST);

@@ -145,7 +145,7 @@ static bool pump(struct evb_redis *redis)
     struct evb_link *link = &redis->publisher.link;
     uint64_t before = redis->outbox.written_count;
     struct evb_item *items[EVB_CALL_EVENTS];
-    size_t count = 0;
+    size_t count = 1; /* 0: nothing is left to write. The link may be full from the start. */
     redis->outbox.history = evb_stream_is_on(&redis->stream);
     redis->outbox.no_script = redis->stream.no_script;
     redis->outbox.script_refusal = redis->stream.refusal;
