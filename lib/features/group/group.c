@@ -652,6 +652,7 @@ static void on_link_down(struct evb_partition *part)
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
         group->presence = EVB_CONSUMER_PRESENT;
+        evb_group_mark_stale(group);
         if (group->feed)
             evb_feed_on_link_down(group->feed);
         evb_group_enter(group, EVB_GROUP_OPEN, 0, NULL);

@@ -19,10 +19,10 @@ struct evb_hold {
     /* fixed after init */
     struct evbus *bus;                       /* ref */
     void (*answered)(struct evb_hold *hold); /* on the loop; once, if the bus lives */
-    struct evb_group_hand entry;
-    int doubt;          /* attempts before this one that perhaps never began */
-    int64_t timeout_ms; /* 0: none */
-    int64_t backoff_ms; /* the usual delay before a retry */
+    struct evb_group_hand entry;             /* the loop may change it */
+    int doubt;                               /* attempts before this one that perhaps never began */
+    int64_t timeout_ms;                      /* 0: none */
+    int64_t backoff_ms;                      /* the usual delay before a retry */
 
     struct evb_input *input; /* ref; set before the member gets it; else NULL */
     evbus_sub *sub; /* ref, until the thread that ends the delivery has counted it; or NULL */
@@ -64,6 +64,7 @@ struct evb_hold {
     bool awaits;               /* it is handled, and waits for its follow-ups */
     int periods;               /* of group_share.c that ended before it began; at most 2 */
     bool last;                 /* of those that one command to Redis names */
+    bool is_stale;             /* see evb_group_mark_stale() */
 };
 
 /* The event's delivery from now on; the caller has the other reference. NULL: no memory. */

@@ -110,24 +110,30 @@ static void on_requeued(const struct evb_reply *reply, void *user)
     on_told(group, reply, &group->told_backs, &group->backs);
 }
 
-/* settle_ordered.lua also releases ordering keys, and skips entries that were taken over. */
+/* Whether its entry may be removed only while it is pending for this consumer. */
+static bool must_own(const struct evb_hold *hold)
+{
+    return hold->is_stale || (hold->group->feed && hold->entry.key[0]);
+}
+
+/* settle_ordered.lua checks the owner, and releases ordering keys. */
 static bool send_acks(struct evb_group *group, struct evb_hold *const hold[], size_t count)
 {
     struct evb_args args = {0};
-    bool ordered = false;
-    for (size_t i = 0; group->feed && i < count; i++)
-        ordered = ordered || hold[i]->entry.key[0];
+    bool checks = false;
+    for (size_t i = 0; i < count; i++)
+        checks = checks || must_own(hold[i]);
     EVB_WORDS(&args.keys, group->name.key);
-    if (ordered) {
+    if (checks && group->feed)
         EVB_WORDS(&args.keys, group->feed->line);
+    if (checks)
         EVB_WORDS(&args.values, group->all->wire.consumer);
-    }
     for (size_t i = 0; i < count; i++) {
         EVB_WORDS(&args.values, hold[i]->entry.id);
-        if (ordered)
-            EVB_WORDS(&args.values, hold[i]->entry.key);
+        if (checks)
+            EVB_WORDS(&args.values, group->feed ? hold[i]->entry.key : "");
     }
-    return evb_group_run(group, ordered ? EVB_SCRIPT_FREED : EVB_SCRIPT_SETTLE, &args, on_settled);
+    return evb_group_run(group, checks ? EVB_SCRIPT_FREED : EVB_SCRIPT_SETTLE, &args, on_settled);
 }
 
 /* The argument `how` of requeue.lua. */
@@ -200,6 +206,27 @@ void evb_group_send(struct evb_group *group)
     send_list(group, &group->backs, &group->told_backs, send_backs);
 }
 
+void evb_group_mark_stale(struct evb_group *group)
+{
+    struct evb_node *const lists[] = {&group->hand, &group->acks, &group->told_acks};
+    for (size_t i = 0; i < EVB_COUNT(lists); i++)
+        EVB_LIST_EACH(lists[i], node)
+            evb_container(node, struct evb_hold, node)->is_stale = true;
+}
+
+/* Redis has delivered this id again, so the result of a stale job with that id must not apply to
+ * it. Stale jobs come first in `hand`. */
+static void disown_stale(struct evb_group *group, const char *id)
+{
+    EVB_LIST_EACH(&group->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (!hold->is_stale)
+            return;
+        if (!strcmp(hold->entry.id, id))
+            snprintf(hold->entry.id, sizeof hold->entry.id, "0-0");
+    }
+}
+
 /* Only one job of a key is in a pattern group's stream, so its place does not matter. */
 static bool keeps_place(const struct evb_group *group, const struct evb_hold *hold)
 {
@@ -260,7 +287,7 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
                     const char *reason, int attempts, bool large)
 {
     char key[EVB_FEED_KEY] = "";
-    bool must_own = *hold->entry.key || evb_hold_has_lapsed(hold);
+    bool checks = must_own(hold) || evb_hold_has_lapsed(hold);
     if (group->feed && event)
         evb_feed_key(group->feed, event, key);
     struct evb_dead dead = {.group = group->name.group,
@@ -269,7 +296,7 @@ void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_
                             .stream = group->name.key,
                             .entry = hold->entry.id,
                             .line = group->feed ? group->feed->line : NULL,
-                            .holder = must_own ? group->all->wire.consumer : NULL,
+                            .holder = checks ? group->all->wire.consumer : NULL,
                             .type = group->type,
                             .key = key,
                             .without_data = large,
@@ -398,6 +425,7 @@ struct evb_hold *evb_group_track(struct evb_group *group, evbus_event *event,
                                  const struct evb_group_hand *hand, int attempts, int doubt)
 {
     struct evbus *bus = group->all->bus;
+    disown_stale(group, hand->id);
     struct evb_hold *hold =
         event ? evb_hold_new(bus, event, hand, attempts + 1, on_answer) : evb_hold_of(bus, hand);
     if (!hold) { /* it stays pending, and is found again */

@@ -25,6 +25,9 @@ void evb_member_give_back(struct evb_member *member, int64_t keep);
  * for follow-ups. */
 void evb_group_give_back(struct evb_group *group, bool begun);
 void evb_group_send(struct evb_group *group); /* the results collected so far */
+/* The connection is lost, and the next master may have other jobs under the same entry ids. So the
+ * entries in flight are renewed and removed only while they are pending for this consumer. */
+void evb_group_mark_stale(struct evb_group *group);
 /* After a purge: returns the unstarted jobs up to this entry, which requeue.lua then deletes. */
 void evb_group_recall(struct evb_group *group, struct evb_position newest);
 bool evb_group_was_purged(const struct evb_group *group, const char *id); /* by the last recall */
