@@ -240,7 +240,8 @@ static void take_answer(struct evb_feed *feed, const struct evb_reply *reply, bo
     evb_timer_stop(&feed->pause);
     if (!feed->known) {
         feed->known = true;
-        evb_group_enter(group, group->announce.state, group->announce.error, NULL);
+        EVB_LIST_EACH(&group->members, node)
+            evb_member_show(evb_member_at(node));
     }
     if (group->all->phase != EVB_GROUPS_RUNNING || evb_list_empty(&group->members))
         evb_feed_stop(feed);

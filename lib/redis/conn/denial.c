@@ -68,7 +68,7 @@ static bool has_subcommands(const char *name)
 /* A rule for each command that the line calls by name. False: there is none. */
 static bool add_commands(struct evb_buf *out, const char *line)
 {
-    static const char call[] = "redis.call('";
+    static const char call[] = "call('"; /* or pcall */
     const char *end = line + strcspn(line, "\n");
     size_t start = out->length;
     for (const char *name = line; (name = strstr(name, call)) && name < end;) {
