@@ -240,6 +240,10 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
     int rc = good ? decode(group, entry->envelope, &event) : EVBUS_EPARSE;
     if (!good)
         evb_bus_misread(group->all->bus, rc, group->name.channel, "a group's entry has no event");
+    if (event && event->id.ptr) {
+        size_t length = event->id.length < EVB_ID_TEXT ? event->id.length : EVB_ID_TEXT - 1;
+        memcpy(hand->event_id, event->id.ptr + event->id.length - length, length);
+    }
     if (event && is_expired(group, event))
         evb_group_discard(group, hand);
     else if (event)

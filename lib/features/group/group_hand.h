@@ -19,10 +19,10 @@ struct evb_hold {
     /* fixed after init */
     struct evbus *bus;                       /* ref */
     void (*answered)(struct evb_hold *hold); /* on the loop; once, if the bus lives */
-    struct evb_group_hand entry;             /* the loop may change it */
-    int doubt;                               /* attempts before this one that perhaps never began */
-    int64_t timeout_ms;                      /* 0: none */
-    int64_t backoff_ms;                      /* the usual delay before a retry */
+    struct evb_group_hand entry;
+    int doubt;          /* attempts before this one that perhaps never began */
+    int64_t timeout_ms; /* 0: none */
+    int64_t backoff_ms; /* the usual delay before a retry */
 
     struct evb_input *input; /* ref; set before the member gets it; else NULL */
     evbus_sub *sub; /* ref, until the thread that ends the delivery has counted it; or NULL */

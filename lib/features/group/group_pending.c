@@ -23,16 +23,16 @@ static void on_held(const struct evb_reply *reply, void *user)
     evb_group_on_reply(reply, group);
 }
 
-/* renew.lua leaves out the entries that another member has, which XCLAIM would take back. */
-static void renew(struct evb_group *group, const char *const entry[], size_t count, bool has_stale)
+/* In a pattern group, renew.lua leaves out the entries that another member has taken over. */
+static void renew(struct evb_group *group, const char *const entry[], size_t count)
 {
     const char *key = group->name.key, *consumer = group->all->wire.consumer;
-    if (group->feed || has_stale) {
+    if (group->feed) {
         struct evb_args args = {0};
         EVB_WORDS(&args.keys, key);
         EVB_WORDS(&args.values, consumer);
         evb_words_list(&args.values, entry, count);
-        evb_group_run(group, EVB_SCRIPT_HELD, &args, group->feed ? on_held : evb_group_on_reply);
+        evb_group_run(group, EVB_SCRIPT_HELD, &args, on_held);
         return;
     }
     const char *words[EVB_GROUP_BATCH + 7] = {"XCLAIM", key, EVB_GROUP, consumer, "0"};
@@ -45,17 +45,14 @@ void evb_group_renew_all(struct evb_group *group)
 {
     const char *entry[EVB_GROUP_BATCH];
     size_t count = 0;
-    bool has_stale = false;
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
         hold->asked_ms = evb_clock_mono_ms();
-        has_stale = has_stale || hold->is_stale;
         entry[count++] = hold->entry.id;
         if (count < EVB_GROUP_BATCH && node->next != &group->hand)
             continue;
-        renew(group, entry, count, has_stale);
+        renew(group, entry, count);
         count = 0;
-        has_stale = false;
     }
 }
 

@@ -1,5 +1,6 @@
 /* group_settle.c - collects the results of jobs and sends them to Redis in batches. Loop only. */
 #include "features/group/group_settle.h"
+#include "base/ascii.h"
 #include "base/clock.h"
 #include "base/plural.h"
 #include "features/group/group_dead_letter.h"
@@ -110,30 +111,44 @@ static void on_requeued(const struct evb_reply *reply, void *user)
     on_told(group, reply, &group->told_backs, &group->backs);
 }
 
-/* Whether its entry may be removed only while it is pending for this consumer. */
-static bool must_own(const struct evb_hold *hold)
+enum { ENTRY_WORD = EVB_ENTRY_ID + EVB_ID_TEXT };
+
+/* The word of same_job.lua. It has only the part of the event's id that no JSON encoder escapes. */
+static const char *name_with_event(const struct evb_hold *hold, char out[ENTRY_WORD])
 {
-    return hold->is_stale || (hold->group->feed && hold->entry.key[0]);
+    const char *id = hold->entry.event_id, *end = id + strlen(id);
+    while (end > id && (evb_ascii_is_letter(end[-1]) || strchr("0123456789-_.:", end[-1])))
+        end--;
+    snprintf(out, ENTRY_WORD, "%s %s", hold->entry.id, end);
+    return out;
 }
 
-/* settle_ordered.lua checks the owner, and releases ordering keys. */
+static bool has_stale(struct evb_hold *const hold[], size_t count)
+{
+    while (count > 0 && !hold[count - 1]->is_stale)
+        count--;
+    return count > 0;
+}
+
+/* settle_ordered.lua also releases ordering keys, and skips entries that were taken over. */
 static bool send_acks(struct evb_group *group, struct evb_hold *const hold[], size_t count)
 {
     struct evb_args args = {0};
-    bool checks = false;
-    for (size_t i = 0; i < count; i++)
-        checks = checks || must_own(hold[i]);
+    char word[ENTRY_WORD];
+    bool ordered = false, checks = has_stale(hold, count);
+    for (size_t i = 0; group->feed && i < count; i++)
+        ordered = ordered || hold[i]->entry.key[0];
     EVB_WORDS(&args.keys, group->name.key);
-    if (checks && group->feed)
+    if (ordered) {
         EVB_WORDS(&args.keys, group->feed->line);
-    if (checks)
         EVB_WORDS(&args.values, group->all->wire.consumer);
-    for (size_t i = 0; i < count; i++) {
-        EVB_WORDS(&args.values, hold[i]->entry.id);
-        if (checks)
-            EVB_WORDS(&args.values, group->feed ? hold[i]->entry.key : "");
     }
-    return evb_group_run(group, checks ? EVB_SCRIPT_FREED : EVB_SCRIPT_SETTLE, &args, on_settled);
+    for (size_t i = 0; i < count; i++) {
+        EVB_WORDS(&args.values, checks ? name_with_event(hold[i], word) : hold[i]->entry.id);
+        if (ordered)
+            EVB_WORDS(&args.values, hold[i]->entry.key);
+    }
+    return evb_group_run(group, ordered ? EVB_SCRIPT_FREED : EVB_SCRIPT_SETTLE, &args, on_settled);
 }
 
 /* The argument `how` of requeue.lua. */
@@ -152,7 +167,8 @@ static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], s
 {
     const struct evb_group_wire *wire = &group->all->wire;
     struct evb_args args = {0};
-    bool delays = false;
+    char word[ENTRY_WORD];
+    bool delays = false, checks = has_stale(hold, count);
     for (size_t i = 0; i < count; i++) {
         struct evb_group_hand *entry = &hold[i]->entry;
         if (evb_back_is_delayed(hold[i]->back)) { /* an outage may have used up some of the delay */
@@ -160,7 +176,7 @@ static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], s
             entry->idle_ms = left_ms > 1 ? left_ms : 1;
             delays = true;
         }
-        EVB_WORDS(&args.values, entry->id);
+        EVB_WORDS(&args.values, checks ? name_with_event(hold[i], word) : entry->id);
         if (hold[i]->back == EVB_BACK_TOO_BIG)
             evb_words_printf(&args.values, "(>%zu)", wire->max_data);
         else if (hold[i]->back == EVB_BACK_LEFT)
@@ -208,23 +224,11 @@ void evb_group_send(struct evb_group *group)
 
 void evb_group_mark_stale(struct evb_group *group)
 {
-    struct evb_node *const lists[] = {&group->hand, &group->acks, &group->told_acks};
+    struct evb_node *const lists[] = {&group->hand, &group->acks, &group->told_acks, &group->backs,
+                                      &group->told_backs};
     for (size_t i = 0; i < EVB_COUNT(lists); i++)
         EVB_LIST_EACH(lists[i], node)
             evb_container(node, struct evb_hold, node)->is_stale = true;
-}
-
-/* Redis has delivered this id again, so the result of a stale job with that id must not apply to
- * it. Stale jobs come first in `hand`. */
-static void disown_stale(struct evb_group *group, const char *id)
-{
-    EVB_LIST_EACH(&group->hand, node) {
-        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-        if (!hold->is_stale)
-            return;
-        if (!strcmp(hold->entry.id, id))
-            snprintf(hold->entry.id, sizeof hold->entry.id, "0-0");
-    }
 }
 
 /* Only one job of a key is in a pattern group's stream, so its place does not matter. */
@@ -286,17 +290,17 @@ static void on_dead(evbus_event *event, int outcome, int error, int64_t receiver
 void evb_group_bury(struct evb_group *group, struct evb_hold *hold, const evbus_event *event,
                     const char *reason, int attempts, bool large)
 {
-    char key[EVB_FEED_KEY] = "";
-    bool checks = must_own(hold) || evb_hold_has_lapsed(hold);
+    char key[EVB_FEED_KEY] = "", word[ENTRY_WORD];
+    bool must_own = *hold->entry.key || evb_hold_has_lapsed(hold);
     if (group->feed && event)
         evb_feed_key(group->feed, event, key);
     struct evb_dead dead = {.group = group->name.group,
                             .reason = reason,
                             .attempts = attempts,
                             .stream = group->name.key,
-                            .entry = hold->entry.id,
+                            .entry = name_with_event(hold, word),
                             .line = group->feed ? group->feed->line : NULL,
-                            .holder = checks ? group->all->wire.consumer : NULL,
+                            .holder = must_own ? group->all->wire.consumer : NULL,
                             .type = group->type,
                             .key = key,
                             .without_data = large,
@@ -425,7 +429,6 @@ struct evb_hold *evb_group_track(struct evb_group *group, evbus_event *event,
                                  const struct evb_group_hand *hand, int attempts, int doubt)
 {
     struct evbus *bus = group->all->bus;
-    disown_stale(group, hand->id);
     struct evb_hold *hold =
         event ? evb_hold_new(bus, event, hand, attempts + 1, on_answer) : evb_hold_of(bus, hand);
     if (!hold) { /* it stays pending, and is found again */

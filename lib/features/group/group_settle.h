@@ -25,8 +25,8 @@ void evb_member_give_back(struct evb_member *member, int64_t keep);
  * for follow-ups. */
 void evb_group_give_back(struct evb_group *group, bool begun);
 void evb_group_send(struct evb_group *group); /* the results collected so far */
-/* The connection is lost, and the next master may have other jobs under the same entry ids. So the
- * entries in flight are renewed and removed only while they are pending for this consumer. */
+/* The connection is lost, and the next master may have other jobs under the same entry ids. The
+ * results of the jobs in flight then also name their events (same_job.lua). */
 void evb_group_mark_stale(struct evb_group *group);
 /* After a purge: returns the unstarted jobs up to this entry, which requeue.lua then deletes. */
 void evb_group_recall(struct evb_group *group, struct evb_position newest);

@@ -60,7 +60,8 @@ struct evb_group_hand { /* an entry in the hand of a consumer, as Redis sees it 
     /* Members have had no room for it for so long (0: not known); or with EVB_BACK_*_DELAYED, the
      * delay. */
     int64_t idle_ms;
-    char key[17]; /* the ordering key's 16 digits, or "" */
+    char key[17];               /* the ordering key's 16 digits, or "" */
+    char event_id[EVB_ID_TEXT]; /* its end, or "" if the envelope has none */
 };
 
 int evb_group_wire_init(struct evb_group_wire *wire, struct evb_stream *stream,

@@ -2,8 +2,8 @@
 --
 -- KEYS   the seven of unread.lua, a mark for append.lua, the registry of groups, the group's stream, its line
 --        (line.lua; else the stream again), streams of the groups that receive the letter...
--- ARGV   the entry (after ">" in a pattern group), the letter's id, its time (ms), its row, the event's id or "",
---        "original" if the letter lacks a part of the event, the member that must still have the entry or "",
+-- ARGV   the entry (same_job.lua; after ">" in a pattern group), the letter's id, its time (ms), its row, the event's
+--        id or "", "original" if the letter lacks a part of the event, the member that must still have the entry or "",
 --        retention (ms), size limit (see setting() in letter_store.lua), "yes" or "no": does the history keep it, the
 --        history's three limits as in append.lua, channel, envelope without its last brace
 -- reply  {letters dropped for space, "" or why the history or a group lacks the letter}, or the GROUPS reply of
@@ -18,7 +18,8 @@ local function append(KEYS, ARGV)
 end
 
 --@include dead/includes/letter_store.lua
-local mark, group, entry = KEYS[8], KEYS[10], string.match(ARGV[1], '[^>]+')
+--@include group/includes/same_job.lua
+local mark, group, entry = KEYS[8], KEYS[10], entry_of(KEYS[10], string.match(ARGV[1], '[^>]+'))
 local letter = {id = ARGV[2], time = ARGV[3], row = ARGV[4], event_id = ARGV[5], channel = ARGV[14], position = ''}
 local needs_original, required_owner, given_ttl, given_limit = ARGV[6] ~= '', ARGV[7], ARGV[8], ARGV[9]
 local is_kept, envelope = ARGV[10] == 'yes', ARGV[15]
@@ -42,7 +43,7 @@ local function publish_and_settle()
   for i = 9, #KEYS do keys[#keys + 1] = KEYS[i] end
   local words = {'0', whole(done + 1), done, ARGV[11], ARGV[12], ARGV[13], letter.channel, envelope,
                  '1 settling@6 ' .. entry}
-  if entry ~= ARGV[1] then words[#words + 1] = '1 ordered@7' end
+  if string.sub(ARGV[1], 1, 1) == '>' then words[#words + 1] = '1 ordered@7' end
   if ARGV[10] == 'no' then words[#words + 1] = '1 unstored' end
   words[#words + 1] = '1'
   return append(keys, words)

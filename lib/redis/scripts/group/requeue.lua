@@ -2,7 +2,7 @@
 --
 -- KEYS   stream; if an entry has a delay or the group a pattern, the due times and reasons (parked.lua); with a
 --        pattern, the line
--- ARGV   {entry, how, times, idle}..., the channel that notifies members
+-- ARGV   {entry (same_job.lua), how, times, idle}..., the channel that notifies members
 --          how    "unstarted" or "failed"; the same with a delay: "postponed" or "retry"; "inherited" (an earlier
 --                 process of this name died with it); "(gone)"; or the size limit that it exceeded: "(>1048576)".
 --                 After "failed" and "retry", a space and the reason may follow. "left MS" is "unstarted" from a
@@ -27,6 +27,8 @@
 --@include group/includes/parked.lua
 --@include group/includes/consumers.lua
 --@include group/includes/returned.lua
+--@include group/includes/same_job.lua
+check_entries(KEYS[1], ARGV, 1, #ARGV - 3, 4)
 local n, set, reasons, soonest = 0, KEYS[2], KEYS[3], math.huge
 local before = set and first_due(set)
 

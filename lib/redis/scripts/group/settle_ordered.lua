@@ -1,19 +1,20 @@
--- Acknowledges the entries that a member still has, and moves the next event of each ordering key into the stream.
+-- Acknowledges entries of a pattern group, and moves the next event of each ordering key into the stream.
 --
--- KEYS   stream; for a pattern group, its line (line.lua)
--- ARGV   the member, {entry, its field k or ""}...
+-- KEYS   stream, line (line.lua)
+-- ARGV   the member, {entry (same_job.lua), its field k or ""}...
 -- reply  how many it has settled: another member may have taken the others over. Or -k: the call ended after the
 --        first k entries, because the byte budget was spent or a key was repeated; the rest have to be sent again
 
 --@include includes/budget.lua
 --@include group/includes/line.lua
+--@include group/includes/same_job.lua
+check_entries(KEYS[1], ARGV, 2, #ARGV, 2)
 local ARGV, call, stream, line = ARGV, redis.call, KEYS[1], KEYS[2]
 local unpack = table.unpack or unpack -- Lua 5.4, which some servers have, or 5.1
 
 -- Entries usually finish in order, so one range covers most of them. The others are looked up singly.
 local is_held = {}
-local range = redis.pcall('XPENDING', stream, 'evbus', ARGV[2], ARGV[#ARGV - 1], math.floor(#ARGV / 2), ARGV[1])
-if range.err then return string.find(range.err, 'NOGROUP', 1, true) and 0 or range end -- the group may be gone
+local range = call('XPENDING', stream, 'evbus', ARGV[2], ARGV[#ARGV - 1], math.floor(#ARGV / 2), ARGV[1])
 for i = 1, #range do is_held[range[i][1]] = true end
 
 -- Find the member's entries and the next event of each key.

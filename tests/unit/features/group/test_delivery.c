@@ -3,7 +3,7 @@
 #include "features/group/group_hand.h"
 #include "fixtures/bus.h"
 
-static const struct evb_group_hand entry = {"1-1", 1, 0, ""};
+static const struct evb_group_hand entry = {"1-1", 1, 0, "", ""};
 static struct evb_node hand;
 static struct evb_hold *hold;
 static evbus_event *event;

@@ -244,7 +244,7 @@ static struct evb_hold *give(void)
 {
     event = evbus_event_new("job");
     struct evb_hold *hold =
-        evb_hold_new(bus, event, &(struct evb_group_hand){"1-1", 1, 0, ""}, 1, answered);
+        evb_hold_new(bus, event, &(struct evb_group_hand){"1-1", 1, 0, "", ""}, 1, answered);
     ck_assert_ptr_nonnull(hold);
     evb_list_init(&hand);
     evb_list_push(&hand, &hold->node);

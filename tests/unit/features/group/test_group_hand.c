@@ -150,7 +150,7 @@ START_TEST(returns)
 {
     char call[] = "tell:2-1:inherited ";
     struct evb_group *group = join_queue(NULL, "group=g");
-    const struct evb_group_hand one = {"1-1", 1, 0, ""}, two = {"2-1", 1, 0, ""};
+    const struct evb_group_hand one = {"1-1", 1, 0, "", ""}, two = {"2-1", 1, 0, "", ""};
     failing_at(0, false);
     evb_group_return(group, &one, EVB_BACK_INHERITED);
     ck_assert(failing_off());
