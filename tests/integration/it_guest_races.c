@@ -150,6 +150,8 @@ START_TEST(close_and_publish)
         bus_subscribe(bus, "t", "deliver=inline", on_event, &handlers);
         bus_subscribe(bus, "t", "deliver=loop", on_event, &handlers);
         start(publishers, bus, NULL, &reports);
+        if (i == 0)
+            expect_count(&handlers.calls, 1, SOON);
         spin((unsigned)rand_r(&seed) % 50000);
         ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
         atomic_store(&handlers.over, 1);
