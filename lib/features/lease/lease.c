@@ -476,7 +476,8 @@ void evb_lease_arm_holder(struct evb_lease *lease)
 {
     int64_t left_ms = (atomic_load(&lease->until_us) - evb_clock_boot_us()) / 1000 + 1;
     int64_t third_ms = lease_ttl_ms(lease) / 3;
-    evb_timer_within(&lease->timer, left_ms > 0 && left_ms < third_ms ? left_ms : third_ms);
+    bool will_end = left_ms > 0 || (lease->told && !lease->leaving); /* see on_timer() */
+    evb_timer_within(&lease->timer, will_end && left_ms < third_ms ? left_ms : third_ms);
 }
 
 /* Adds the name and value of its checkpoint. The first of a pattern is named by that alone. */

@@ -428,11 +428,26 @@ static const struct {
     {1, 1},         {0, 1},        {-1000, 333},  {-5000, 333}, /* it has ended */
 };
 
+/* A lost link stops the timer, also if it was about to report the end of the lease. */
+START_TEST(expired_lease_ends_at_once)
+{
+    hold();
+    await_answer(0);
+    struct evb_lease *lease = lease_now();
+    evb_clock_set(simtime_wall_us, stopped);
+    atomic_store(&lease->until_us, stopped() - 5000);
+    evb_lease_lost(lease->part);
+    ck_assert_int_eq(armed(lease), 0);
+    evb_clock_set(simtime_wall_us, clock_ahead);
+}
+END_TEST
+
 START_TEST(arms_holder)
 {
     hold();
     await_answer(0);
     struct evb_lease *lease = lease_now();
+    lease->told = holders[_i].left_us >= 0;
     evb_clock_set(simtime_wall_us, stopped);
     evb_timer_stop(&lease->timer);
     atomic_store(&lease->until_us, stopped() + holders[_i].left_us);
@@ -669,6 +684,7 @@ int main(void)
     tcase_add_loop_test(tests, nobody_to_ask, 0, 2);
     tcase_add_test(tests, arms);
     tcase_add_loop_test(tests, arms_holder, 0, (int)EVB_COUNT(holders));
+    tcase_add_test(tests, expired_lease_ends_at_once);
     tcase_add_test(tests, no_memory_to_ask);
 
     tests = tcase_create("lease tell");
