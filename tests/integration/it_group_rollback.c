@@ -110,7 +110,7 @@ START_TEST(both_jobs_in_one_member)
 }
 END_TEST
 
-static const char *const ids[] = {"same", "a\\/b\\u003cc", "ends with \\u00e9",
+static const char *const ids[] = {"same", "\\u0061bc", "a\\/b\\u003cc", "ends with \\u00e9",
                                   "longer-than-a-uuid-0123456789-0123456789-0123456789"};
 
 /* The first acknowledgement settles a job, even if another member has it by then. */

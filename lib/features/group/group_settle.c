@@ -113,7 +113,7 @@ static void on_requeued(const struct evb_reply *reply, void *user)
 
 enum { ENTRY_WORD = EVB_ENTRY_ID + EVB_ID_TEXT };
 
-/* The word of same_job.lua. It has only the part of the event's id that no JSON encoder escapes. */
+/* The word of same_job.lua. It has only the part of the event's id that encoders do not escape. */
 static const char *name_with_event(const struct evb_hold *hold, char out[ENTRY_WORD])
 {
     const char *id = hold->entry.event_id, *end = id + strlen(id);

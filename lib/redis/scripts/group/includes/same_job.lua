@@ -7,7 +7,9 @@
 local function entry_of(stream, word)
   local id, event_id = string.match(word, '^(%S*) ?(.*)$')
   local entry = event_id ~= '' and redis.call('XRANGE', stream, id, id)[1]
-  return entry and not string.find(entry[2][JOB.event], event_id, 1, true) and '0-0' or id
+  local envelope = entry and entry[2][JOB.event]
+  if not envelope or string.find(envelope, event_id, 1, true) then return id end
+  return string.find(envelope, '\\u00[2-7]') and id or '0-0' -- JSON allows an escape for any character
 end
 
 local function check_entries(stream, words, first, last, step)
