@@ -69,7 +69,7 @@ $(UPGRADE_TESTS:%=$(B)/%): $(B)/upgrade_%: $(addprefix $(B)/tests/compat/release
 		$(B)/libevbus.a $(addprefix $(RB)/%/member-jobs-,released today)
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
-$(BINDING_TESTS:%=$(B)/%): tests/compat/released/binding.sh $(LATER_RELEASES:%=$(RB)/%/Makefile) | lib
+$(BINDING_TESTS:%=$(B)/%): tests/compat/released/binding.sh $(LATER_RELEASES:%=$(RB)/%/Makefile) | lib $(B)/$(MODULE)
 	@ln -sf $(abspath $<) $@
 
 COMPAT_CHOICE = $(or $(ONLY),$(COMPAT_TESTS) $(BINDING_TESTS))
