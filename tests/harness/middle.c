@@ -104,10 +104,11 @@ static bool put(int fd, const unsigned char *bytes, size_t length, size_t at_onc
     return true;
 }
 
+/* In a TLS record's length, a lower bit would make the reader wait for up to 16 KiB of replies. */
 static void flip(unsigned char *bytes, size_t length, size_t before, size_t at)
 {
     if (at > before && at <= before + length)
-        bytes[at - before - 1] ^= 0x40;
+        bytes[at - before - 1] ^= 0x80;
 }
 
 /* Both texts have the same length. */
