@@ -110,7 +110,8 @@ class Ledger:
             message = " ".join(words)
             process.messages.append(message)
             process.outbox_drops += sum(map(int, OUTBOX_DROPS.findall(message)))
-            process.connections += verb == "system" and '"to":"hybrid"' in message
+            # The bus may connect before the process subscribes to evbus.mode.
+            process.connections += verb == "log" and " -> hybrid (" in message
 
     def calls_for(self, sub: str, events: list[Event]) -> list[Call]:
         return [call for event in events for call in self.calls.get((sub, event.id), [])]

@@ -90,7 +90,7 @@ def check_verdicts() -> Iterator[Check]:
         ("", Story("plain").publish().handle(result=-5)),
         ("missed", Story("group", circumstance="redis-last").publish().log("a.1", "confirmed first")),
         ("unsent", Story("group", program="one-shot").publish()),
-        ("lost", Story("group", program="one-shot").publish().log("source.1", 'system evbus.mode {"to":"hybrid"}')),
+        ("lost", Story("group", program="one-shot").publish().log("source.1", "log 3 degraded -> hybrid (up)")),
         ("lost", Story("group")),
         ("lost", Story("group").publish()),
         ("lost", Story("plain", circumstance="kill").publish()),
