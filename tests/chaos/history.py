@@ -5,7 +5,7 @@ import json
 from typing import Any
 
 from logs import Journal
-from plan import TYPES
+from plan import QUOTE, TYPES
 from servers import Server, Shard, Topology
 
 FIRST_STORED_LETTER = 10 ** 15  # the sequence numbers of dead letters that are stored when they are published
@@ -47,6 +47,12 @@ class History:
     def newest(self, server: Server, partition: str) -> str:
         """Also works on a replica in a Cluster, which redirects plain reads."""
         return str(server.call("HGET", f"{key_of(partition)}:state", "last", readonly=True) or "0-0")
+
+    def queued_requests(self) -> int:
+        """The backlog of the group that answers requests."""
+        partition = self.topology.partition_of(QUOTE)
+        stream = f"evbus:group:{{{partition}}}:quoting:evbus:events:{QUOTE}"
+        return int(self.topology.shard_of(partition).master.call("XLEN", stream))
 
     def record_entries(self, word: str, master: Server, partition: str, after: str = "0-0") -> None:
         for position, fields in master.call("XRANGE", key_of(partition), f"({after}", "+"):

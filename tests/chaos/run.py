@@ -23,16 +23,19 @@ ACTIVITY = (b" end ", b" report ", b" offered ")
 
 
 def drain(fleet: Fleet, history: History, patience: float) -> bool:
-    """Waits until nothing is owed. Gives up when nothing has happened for `patience` seconds."""
-    deadline, activity, quiet_rounds, pause = time.monotonic() + DRAIN_SECONDS, -1, 0, 0.25
-    # Requests that have timed out are not owed, but after a clock step a distant member may still work through them.
-    checks = (4,) if "group-requests" in fleet.plan.features else (1, 4)
+    """Waits until nothing is owed. Gives up when nothing has happened for `patience` seconds.
+
+    Requests that have timed out are not owed, and members discard them without a log line. The wait includes them,
+    because a new request would time out behind them.
+    """
+    deadline, activity, quiet_rounds, pause = time.monotonic() + DRAIN_SECONDS, (0, -1), 0, 0.25
     while quiet_rounds * pause < patience and time.monotonic() < deadline:
         time.sleep(pause)
         logs = [fleet.log(role) for role in fleet.children]
-        before, activity = activity, sum(log.count(word) for log in logs for word in ACTIVITY)
+        requests = history.queued_requests()
+        before, activity = activity, (requests, sum(log.count(word) for log in logs for word in ACTIVITY))
         quiet_rounds = quiet_rounds + 1 if activity == before else 0
-        if quiet_rounds in checks or quiet_rounds % 8 == 7:
+        if not requests and (quiet_rounds in (1, 4) or quiet_rounds % 8 == 7):
             history.record_all()
             if is_drained(read_run(history.journal.folder)):
                 return True
