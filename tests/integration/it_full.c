@@ -1,6 +1,7 @@
 /* it_full.c - a Redis at maxmemory with noeviction: consumers start and drain it with the ACL of
  * the manual, publishers wait, and log and health name the cause. Newer servers also refuse
  * SUBSCRIBE in this state; a proxy does so for the older ones. */
+#include "base/clock.h"
 #include "base/list.h"
 #include "fixtures/acl.h"
 #include "harness/cluster.h"
@@ -694,11 +695,23 @@ START_TEST(refused_stage_does_not_stop_the_next)
 }
 END_TEST
 
-/* Each job waits for the follow-up of the one before. One job for each retry of the refused event
- * would take 100 seconds. */
+static atomic_int prompt_jobs;
+
+/* Counts the jobs that follow the one before within half of the pause after a refusal. */
+static int count_prompt_job(evbus_sub *sub, evbus_event *event, void *user)
+{
+    static int64_t previous_ms;
+    int64_t now_ms = evb_clock_mono_ms();
+    prompt_jobs += now_ms - previous_ms < 50;
+    previous_ms = now_ms;
+    return publish_next(sub, event, user);
+}
+
+/* Each job waits for the follow-up of the one before. If follow-ups were sent only with a retry of
+ * the refused event, no job would be prompt. A busy machine delays some jobs, but not all. */
 START_TEST(follow_ups_do_not_wait_for_the_retry_of_a_refused_event)
 {
-    enum { JOBS = 1000 };
+    enum { JOBS = 100 };
     static struct stage stage = {"step.b", 0};
     register_consumer("job.*", "group=g key=type");
     publish_backlog("job.a", JOBS, 0);
@@ -706,8 +719,9 @@ START_TEST(follow_ups_do_not_wait_for_the_retry_of_a_refused_event)
     expect_connected(bus, SOON);
     set_maxmemory(1);
     publish_refused("other");
-    bus_subscribe(bus, "job.*", "group=g key=type", publish_next, &stage);
+    bus_subscribe(bus, "job.*", "group=g key=type", count_prompt_job, &stage);
     expect_stat(bus, "acked", JOBS, SOON);
+    ck_assert_int_ge(prompt_jobs, JOBS / 10);
     ck_assert_int_eq(stream_expect_sound(server, NULL).last, 2 * JOBS);
     set_maxmemory(0);
     expect_stat(bus, "acked", JOBS + 1, SOON);
