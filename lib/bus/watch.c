@@ -89,6 +89,17 @@ static void clear(struct evbus *bus)
     evb_recent_clear(&bus->recent);
 }
 
+/* Neither health nor the next flush reports what happened before or during the clear. */
+static void end_clear(struct evbus *bus)
+{
+    char unreported[EVB_LOST_TEXT];
+    EVB_PARTITIONS(bus, part)
+        evb_rollback_decide(part);
+    evb_states_clear(bus);
+    evb_account_lost(&bus->account, unreported);
+    bus->simulation.is_clearing = false;
+}
+
 /* True: something has changed that the caller waits for. */
 static bool serve(struct evbus *bus, enum evb_request request)
 {
@@ -116,10 +127,7 @@ static bool serve(struct evbus *bus, enum evb_request request)
             evb_redis_start(&part->redis);
         break;
     case EVB_REQUEST_END_CLEAR:
-        EVB_PARTITIONS(bus, part)
-            evb_rollback_decide(part);
-        evb_states_clear(bus);
-        bus->simulation.is_clearing = false;
+        end_clear(bus);
         break;
     }
     return has_acted;

@@ -164,6 +164,7 @@ START_TEST(clear_discards_backlogs_and_batches)
     clear();
     advance(120000);
     ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 0);
+    ck_assert_msg(evbus_flush(bus, -1) == 0, "%s", evbus_last_error());
     publish(0);
     advance(0);
     ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
@@ -293,6 +294,7 @@ START_TEST(clear_discards_silently_and_forgets_losses_and_gaps)
     advance(2000);
     ck_assert_int_eq(warnings, 0);
     ck_assert(health_has("\"states\":[]"));
+    ck_assert_msg(evbus_flush(bus, -1) == 0, "%s", evbus_last_error());
 }
 END_TEST
 
