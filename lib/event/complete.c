@@ -14,7 +14,7 @@ static int complete(evbus_event *event, struct evb_result result, const char *ca
     if (!event->delivery)
         return evb_fail(EVBUS_EINVAL,
                         "%s: the event was not delivered to a group (group=) or to a subscription "
-                        "with ack=explicit",
+                        "with retries= or ack=explicit",
                         call);
     int rc = event->delivery->door->answer(event, &result);
     if (rc == 0 && (result.answer != EVB_ANSWER_FAILED || result.permanent))
