@@ -535,9 +535,8 @@ static bool on_call(struct evb_redis *redis, const struct evb_reply *reply)
     bool denied = evb_grouped_is_denied(&redis->grouped, reply, redis->outbox.answered_count);
     redis->asks.text[EVB_SCRIPT_APPEND] = EVB_TEXT_CACHED; /* or the next call has the text */
     if (reply->kind == EVB_REPLY_ERROR && !denied) {
-        /* It was sent behind one whose types had other groups, which is no fault. */
-        bool follows =
-            redis->stream.undeclared && evb_error_is(reply->text, EVB_ERROR_OUT_OF_ORDER);
+        /* No fault of its own: an earlier call was refused, or the publisher's mark has expired. */
+        bool follows = evb_error_is(reply->text, EVB_ERROR_OUT_OF_ORDER);
         char denial[EVB_DENIAL_TEXT];
         const char *error = evb_denial_of_script(reply->text, EVB_SCRIPT_APPEND,
                                                  redis->set.stream.key_prefix, denial);
