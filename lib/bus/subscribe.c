@@ -295,8 +295,7 @@ int evbus_sub_wait(evbus_sub *sub, int timeout_ms)
     if (wire == EVB_WIRE_REFUSED) {
         char right[EVB_RIGHT_TEXT];
         evb_interest_lacks(bus, sub->entry, right, sizeof right);
-        return evb_fail(EVBUS_EDENIED, "Redis refuses %s: %s; local events are still delivered",
-                        sub->entry->pattern, right);
+        return evb_fail(EVBUS_EDENIED, "Redis refuses %s: %s", sub->entry->pattern, right);
     }
     if (wire == EVB_WIRE_PENDING) {
         char why[EVB_FAULT_TEXT];
