@@ -72,8 +72,8 @@ groups:
         annotations:
           summary: >-
             The outbox of {{ $labels.bus }} ({{ $labels.instance }}) is half full. When it is full,
-            the oldest events are lost. Redis is unreachable, full or slow: run "evbus doctor" with the
-            settings of this bus; see "The outbox is full".
+            publishing fails or the oldest events are lost (outbox.full). Redis is unreachable, full or
+            slow: run "evbus doctor" with the settings of this bus; see "The outbox is full".
 
       - alert: EvbusGap
         expr: >-
