@@ -940,8 +940,10 @@ int evbus_queue_fd_dup(evbus_queue *queue)
 
 int64_t evbus_queue_stat(const evbus_queue *queue, const char *name)
 {
-    if (!queue || !name)
+    if (!queue || !name) {
+        evb_fail_null(queue ? 0 : EVB_NO_QUEUE, "evbus_queue_stat: the queue or the name is NULL");
         return -1;
+    }
     if (check_fork(queue) != 0)
         return EVBUS_EFORK;
     pthread_mutex_t *lock = (pthread_mutex_t *)&queue->lock;

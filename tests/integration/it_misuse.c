@@ -313,6 +313,7 @@ static void null_parts(void)
     ck_assert_int_eq(evbus_sub_stat(sub, "nonsense"), -1);
     ck_assert_int_eq(evbus_sub_stat(sub, NULL), -1);
     ck_assert_int_eq(evbus_queue_stat(NULL, "queued"), -1);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "evbus_queue_stat"));
     ck_assert_int_eq(evbus_queue_stat(queue, "nonsense"), -1);
     evbus_queue_free(NULL);
     evbus_event_unref(NULL);
