@@ -439,7 +439,8 @@ int evbus_list_count(const evbus_list *list);
 evbus_event *evbus_list_at(const evbus_list *list, int index); /* borrowed */
 void evbus_list_free(evbus_list *list);                        /* accepts NULL */
 
-/* Cancels a scheduled event, even one still in this bus's outbox: 1, or 0 if none has that id. */
+/* Cancels a scheduled event, even one still in this bus's outbox: 1, or 0 if none has that id.
+ * Fails while Redis is unreachable. */
 int evbus_cancel_async(evbus *bus, const char *type, const char *id, evbus_done_fn fn, void *user);
 int evbus_cancel(evbus *bus, const char *type, const char *id, int timeout_ms);
 
