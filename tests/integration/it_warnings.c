@@ -458,19 +458,20 @@ END_TEST
 
 /* ---- publishers ---- */
 
-/* Redis keeps a publisher's mark for a day after its last event. */
-START_TEST(publishing_after_a_long_silence_is_no_fault)
+static void publish_and_flush(void)
+{
+    ck_assert_int_gt(evbus_publish(bus, "report.daily", "{}"), 0);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+}
+
+START_TEST(publisher_reports_a_flushed_redis)
 {
     struct server *server = server_start(NULL);
     watch(server_bus(server, NULL));
-    ck_assert_int_gt(evbus_publish(bus, "report.daily", "1"), 0);
-    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
-    const char *expire = "return redis.call('DEL', unpack(redis.call('KEYS', '*:mark:*')))";
-    ck_assert_int_eq(server_command(server, "EVAL %s 0", expire), 1);
-    ck_assert_int_gt(evbus_publish(bus, "report.daily", "2"), 0);
-    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
-    ck_assert_int_eq(server_command(server, "XLEN evbus:history:{0}"), 2);
-    LOGGED(0, "refused");
+    publish_and_flush();
+    ck_assert_int_eq(server_command(server, "FLUSHALL"), 0);
+    publish_and_flush();
+    LOGGED(1, "it was flushed");
     bus_end(bus);
     server_free(server);
 }
@@ -573,7 +574,7 @@ int main(int argc, char **argv)
     ADD(cycle_is_not_blamed_for_another_flood);
     ADD(leader_that_stops_polling);
     ADD(follower_has_no_polls_to_lose);
-    ADD(publishing_after_a_long_silence_is_no_fault);
+    ADD(publisher_reports_a_flushed_redis);
     ADD(separators_in_settings);
     ADD(separators_in_single_settings);
     ADD(separators_in_options);

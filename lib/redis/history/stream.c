@@ -328,7 +328,7 @@ void evb_stream_appended(struct evb_stream *stream)
     stream->awaited = false;
     stream->undeclared = 0;
     stream->call_denied_ms = 0;
-    stream->has_appended = true;
+    stream->appended_ms = evb_clock_rough_ms();
 }
 
 /* The answer had all groups of these types. That they have changed again since is so rare that it
@@ -345,7 +345,7 @@ bool evb_stream_undeclared(struct evb_stream *stream)
 static bool was_allowed(const struct evb_stream *stream, const char *error)
 {
     return evb_error_is(error, EVB_ERROR_NOT_RUN) &&
-           (stream->has_appended || evb_error_is(error, EVB_ERROR_NO_STORE) ||
+           (stream->appended_ms || evb_error_is(error, EVB_ERROR_NO_STORE) ||
             evb_error_right(error) == EVB_RIGHT_COMMAND);
 }
 
@@ -373,6 +373,17 @@ bool evb_stream_refused(struct evb_stream *stream, const char *error)
     }
     evb_stream_lacks(stream, error);
     return true;
+}
+
+/* A call is also out of order if the publisher's mark has expired after a long silence. */
+const char *evb_stream_cause(const struct evb_stream *stream, const char *error, bool follows)
+{
+    if (!evb_error_is(error, EVB_ERROR_OUT_OF_ORDER))
+        return error;
+    if (follows || evb_clock_mono_ms() - stream->appended_ms >= stream->idle_ms)
+        return NULL;
+    return "Redis has lost its record of this bus's events: it was flushed, has failed over or "
+           "evicts keys";
 }
 
 /* ---- fences ---- */

@@ -115,7 +115,7 @@ struct evb_stream {
     int64_t call_denied_ms, fence_denied_ms; /* monotonic: since when; 0: they run */
 
     /* loop only, across connections */
-    bool has_appended;
+    int64_t appended_ms; /* monotonic: when a call last succeeded; 0: never */
     int64_t moved_ms;    /* the server's time when it replaced another server; 0: it is the first */
     int64_t unstored_ms; /* monotonic: of this bus's first event that no fence has reported */
     bool unstored_sent;  /* a fence that reports them all is under way */
@@ -159,6 +159,8 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
 void evb_stream_put_retention(const struct evb_stream *stream, struct evb_words *words, bool own);
 /* Its reply: an error that is no event's. True: what it held may go again at once. */
 bool evb_stream_refused(struct evb_stream *stream, const char *error);
+/* What to report for such an error; NULL: it is no fault. `follows`: behind a refused call. */
+const char *evb_stream_cause(const struct evb_stream *stream, const char *error, bool follows);
 /* Its reply: the types have other groups. True: what it held may go again at once. */
 bool evb_stream_undeclared(struct evb_stream *stream);
 void evb_stream_appended(struct evb_stream *stream); /* its reply: a result for each */

@@ -535,8 +535,6 @@ static bool on_call(struct evb_redis *redis, const struct evb_reply *reply)
     bool denied = evb_grouped_is_denied(&redis->grouped, reply, redis->outbox.answered_count);
     redis->asks.text[EVB_SCRIPT_APPEND] = EVB_TEXT_CACHED; /* or the next call has the text */
     if (reply->kind == EVB_REPLY_ERROR && !denied) {
-        /* No fault of its own: an earlier call was refused, or the publisher's mark has expired. */
-        bool follows = evb_error_is(reply->text, EVB_ERROR_OUT_OF_ORDER);
         char denial[EVB_DENIAL_TEXT];
         const char *error = evb_denial_of_script(reply->text, EVB_SCRIPT_APPEND,
                                                  redis->set.stream.key_prefix, denial);
@@ -544,7 +542,8 @@ static bool on_call(struct evb_redis *redis, const struct evb_reply *reply)
         if (evb_error_wants_script(error))
             evb_answer_no_script(&redis->outbox);
         else
-            evb_answer_refused(&redis->outbox, follows ? NULL : error);
+            evb_answer_refused(&redis->outbox,
+                               evb_stream_cause(&redis->stream, error, redis->outbox.refused > 0));
     } else if (denied || evb_grouped_learn(&redis->grouped, reply)) {
         redis->pause_ms = evb_stream_undeclared(&redis->stream) ? 0 : EVB_RETRY_MS;
         evb_answer_refused(&redis->outbox, NULL);

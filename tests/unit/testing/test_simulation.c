@@ -367,6 +367,18 @@ START_TEST(month_keeps_leases_and_groups_alive)
 }
 END_TEST
 
+/* Redis keeps a publisher's mark for a day after its last event. */
+START_TEST(publishing_after_a_long_silence_is_no_fault)
+{
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, NULL);
+    publish(0);
+    advance(25 * HOUR_MS);
+    publish(0);
+    ck_assert_int_eq(evbus_flush(bus, -1), 0);
+    ck_assert_int_eq(warnings, 0);
+}
+END_TEST
+
 START_TEST(standby_takes_over_in_time_after_a_skip)
 {
     evbus *leader = open_bus();
@@ -445,6 +457,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, clear_discards_follow_ups_and_dead_letters, 0, KINDS + 1);
     tcase_add_loop_test(tests, idle_waits_for_the_reconnect_but_not_for_an_outage, 0, 3);
     tcase_add_loop_test(tests, month_keeps_leases_and_groups_alive, 0, KINDS);
+    tcase_add_test(tests, publishing_after_a_long_silence_is_no_fault);
     tcase_add_test(tests, standby_takes_over_in_time_after_a_skip);
     tcase_add_test(tests, group_without_members_expires_during_a_skip);
     tcase_add_test(tests, polls_and_scheduled_events_keep_their_order);
