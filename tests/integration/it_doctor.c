@@ -134,6 +134,7 @@ static const struct fault {
      "warning",
      "1.0 MB behind",
      "\"pubsub 32mb 8mb 60\""},
+    {"proto-max-bulk-len 1mb", 0, {0}, "buffer", "warning", "1.0 MB", "proto-max-bulk-len 2097152"},
     {"client-output-buffer-limit pubsub 0 0 0",
      0,
      {0},

@@ -71,6 +71,19 @@ static void check_buffer(struct doctor *doctor)
                    soft >> 20, seconds);
 }
 
+/* Encoding can double an event's size. check_buffer() reports a missing CONFIG GET. */
+static void check_request_limit(struct doctor *doctor, const char *name)
+{
+    char value[32];
+    long long event = doctor_bytes(doctor, "event.max.bytes");
+    if (read_config(doctor, name, value, sizeof value) && atoll(value) < 2 * event)
+        doctor_say(doctor, "buffer", DOCTOR_WARNING,
+                   "Redis disconnects a publisher whose message exceeds %.1f MB, and one event can "
+                   "be as large as %.1f MB\nRaise it in redis-cli: CONFIG SET %s %lld; or lower "
+                   "event.max.bytes",
+                   (double)atoll(value) / 1e6, (double)event / 1e6, name, 2 * event);
+}
+
 static void check_memory(struct doctor *doctor)
 {
     char policy[32], limit[32];
@@ -276,6 +289,8 @@ static void check_clock(struct doctor *doctor)
 
 void doctor_health(struct doctor *doctor)
 {
+    check_request_limit(doctor, "proto-max-bulk-len");
+    check_request_limit(doctor, "client-query-buffer-limit");
     check_buffer(doctor);
     check_memory(doctor);
     check_replicas(doctor);
