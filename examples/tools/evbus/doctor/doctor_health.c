@@ -75,13 +75,13 @@ static void check_buffer(struct doctor *doctor)
 static void check_request_limit(struct doctor *doctor, const char *name)
 {
     char value[32];
-    long long event = doctor_bytes(doctor, "event.max.bytes");
-    if (read_config(doctor, name, value, sizeof value) && atoll(value) < 2 * event)
+    long long encoded = 2 * doctor_bytes(doctor, "event.max.bytes");
+    if (read_config(doctor, name, value, sizeof value) && atoll(value) < encoded)
         doctor_say(doctor, "buffer", DOCTOR_WARNING,
-                   "Redis disconnects a publisher whose message exceeds %.1f MB, and one event can "
-                   "be as large as %.1f MB\nRaise it in redis-cli: CONFIG SET %s %lld; or lower "
+                   "Redis disconnects a publisher whose message exceeds %.1f MB, and an encoded "
+                   "event can take %.1f MB\nRaise it in redis-cli: CONFIG SET %s %lld; or lower "
                    "event.max.bytes",
-                   (double)atoll(value) / 1e6, (double)event / 1e6, name, 2 * event);
+                   (double)atoll(value) / 1e6, (double)encoded / 1e6, name, encoded);
 }
 
 static void check_memory(struct doctor *doctor)
