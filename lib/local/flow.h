@@ -103,6 +103,7 @@ struct evb_flow {
     atomic_int calls, peak;   /* that are running, and their largest number */
     atomic_int width;         /* the limit of `calls`; 0: none */
     atomic_uint overlaps;     /* calls that began beside another */
+    atomic_uint collisions;   /* in `returning` */
     _Atomic uint32_t returning[EVB_FLOW_RETURNING]; /* a cache of inputs that were short of room */
 
     /* under the subscription's lock */

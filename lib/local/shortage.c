@@ -6,6 +6,7 @@
 /* lib/DESIGN.md gives the reasons. */
 enum { PATIENCE_MS = 250, TIMEOUTS_MOST = 8 };
 enum { ALONE_FROM = 3, OVERSIZED = 7 }; /* `shortages`; the latter is also its mask */
+enum { YIELD_EVERY = 16 };
 enum { CREDIT_LEAST = 2, CREDIT_MOST = 1000 };
 enum { SPARE_WIDTH = 8 * EVB_FLOW_CALL }; /* above the peak, before the limit is lifted */
 enum { OWN_PART = 8 };    /* one event can enter a queue for several subscriptions */
@@ -301,11 +302,18 @@ void evb_shortage_note_publish(struct evb_input *input, const evbus_event *event
         atomic_store(&run->loss, EVB_FLOW_NO_LOSS);
 }
 
-/* A run that began without room says nothing about its input. */
+/* A run that began without room says nothing about its input. Of two inputs that share an entry,
+ * the one with more shortages keeps it, or neither would ever run alone. It yields now and then,
+ * because it may never come back. */
 void evb_shortage_remember(const struct evb_input *input)
 {
-    bool counts = input->run.shortages < ALONE_FROM && !atomic_load(&flow_of(input)->is_stuck);
-    atomic_store(entry_of(input), input->run.name | (uint32_t)(input->run.shortages + counts));
+    struct evb_flow *flow = flow_of(input);
+    bool counts = input->run.shortages < ALONE_FROM && !atomic_load(&flow->is_stuck);
+    uint32_t own = (uint32_t)(input->run.shortages + counts);
+    uint32_t other = atomic_load(entry_of(input)) & OVERSIZED;
+    if (other == 0 || other == OVERSIZED || other < own ||
+        atomic_fetch_add(&flow->collisions, 1) % YIELD_EVERY == YIELD_EVERY - 1)
+        atomic_store(entry_of(input), input->run.name | own);
 }
 
 /* ---- results ---- */

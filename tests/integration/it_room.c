@@ -3,6 +3,7 @@
  * lasting one does not repeat an input for ever. Groups have retries=0, so a job that uses an
  * attempt becomes a dead letter.
  */
+#include "base/map.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -40,7 +41,7 @@ static pthread_t consumer, drainer, feeder;
 static pthread_mutex_t drain_lock = PTHREAD_MUTEX_INITIALIZER;
 static bool is_drained;
 static const char *pattern;
-static int flags, fan_out;
+static int flags, fan_out, drain_us;
 static int (*work)(evbus_event *input); /* negative: the handler fails */
 static atomic_int calls, failures, done, done_of[INPUTS + 1], order[INPUTS];
 static atomic_bool is_fed; /* no more inputs are needed */
@@ -165,6 +166,8 @@ static void *drain(void *unused)
         pthread_mutex_lock(&drain_lock);
         evbus_event_unref(event);
         pthread_mutex_unlock(&drain_lock);
+        if (drain_us)
+            nap_us(drain_us);
     }
     return unused;
 }
@@ -199,7 +202,7 @@ static void set_up(void)
     began_us = now_us();
     far = NULL;
     pattern = "job.run";
-    flags = 0;
+    flags = drain_us = 0;
     fan_out = 1;
     work = publish_all;
     warning = NULL;
@@ -612,6 +615,31 @@ START_TEST(call_that_alone_overflows_a_backlog_ends_in_busy_traffic)
 }
 END_TEST
 
+/* The jobs take turns. Their ids' hashes end alike, so they share an entry in shortage.c. */
+START_TEST(calls_that_alone_overflow_a_backlog_end_although_their_ids_collide)
+{
+    evbus *sender = server_bus(server, NULL);
+    work = publish_too_much;
+    drain_us = 10000; /* so that the backlog is empty only if a job waits for that */
+    start("group=g retries=0 size=1", open_with_backlog());
+    start_draining();
+    for (int n = 0, jobs = 0; jobs < INPUTS; n++) {
+        char id[16];
+        if (evb_hash(id, (size_t)snprintf(id, sizeof id, "%d", n)) & 0xfff8)
+            continue;
+        evbus_event *job = evbus_event_new("job.run");
+        ck_assert_int_eq(evbus_event_set_id(job, id), 0);
+        ck_assert_int_eq(evbus_event_set_json(job, "0", 1), 0);
+        ck_assert_int_ge(evbus_publish_event(sender, job, 0), 0);
+        evbus_event_unref(job);
+        jobs++;
+    }
+    expect_stat(bus, "group_dead", INPUTS, SOON);
+    bus_end(sender);
+    stop();
+}
+END_TEST
+
 static int feed_itself(evbus_event *input)
 {
     int rc = 0;
@@ -733,6 +761,7 @@ int main(int argc, char **argv)
     add(suite, "bulk", inputs_get_their_share_beside_a_bulk_publisher, KINDS);
     add(suite, "retried", failure_after_a_successful_retry_uses_an_attempt, 1);
     add(suite, "alone", call_that_alone_overflows_the_outbox_is_not_repeated, 2);
+    add(suite, "collide", calls_that_alone_overflow_a_backlog_end_although_their_ids_collide, 1);
     add(suite, "busy", call_that_alone_overflows_a_backlog_ends_in_busy_traffic, KINDS);
     add(suite, "own", subscription_does_not_wait_for_its_own_backlog, 1);
     add(suite, "successor", successor_repeats_little_after_a_refusal, 2 * HOLDERS);
