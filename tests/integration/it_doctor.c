@@ -8,11 +8,13 @@
 #include "harness/until.h"
 #include <arpa/inet.h>
 #include <jansson.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #define CANARY "canary-77e0-tells-no-tales"
@@ -372,6 +374,42 @@ START_TEST(certificate)
     program = RUN(4, "-u", url); /* the system does not know the issuer */
     expect_line(program, "tls", "FAILED", "self-signed", "tls.ca.file");
     program_free(program);
+    server_free(server);
+}
+END_TEST
+
+/* Stopping a process interrupts its reads from sockets that have a timeout. */
+START_TEST(tls_survives_stops)
+{
+    struct cert own = cert_make("own", (struct cert_wish){.name = "own", .alt = "IP:127.0.0.1"});
+    struct server *server = server_plan_tls(&own, own.cert, "requirepass " CANARY);
+    server_run(server);
+    char *url = (char *)text_of("rediss://:%s@127.0.0.1:%d", CANARY, server->tls_port);
+    char *argv[] = {(char *)program_built("evbus"),
+                    "doctor",
+                    "-W",
+                    "30s",
+                    "-u",
+                    url,
+                    "--cacert",
+                    own.cert,
+                    NULL};
+    for (int i = 0; i < 5; i++) {
+        struct program *program = program_start(NULL, argv);
+        siginfo_t ended = {0};
+        while (waitid(P_PID, (id_t)program->pid, &ended, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+               !ended.si_pid) {
+            program_signal(program, SIGSTOP);
+            nap_us(100);
+            program_signal(program, SIGCONT);
+            nap_us(100);
+        }
+        program_end(program);
+        ck_assert_msg(program->status == 0, "out: %.3000s\nerr: %.1500s", program->out,
+                      program->err);
+        expect_line(program, "login", "ok", "authenticated", "");
+        program_free(program);
+    }
     server_free(server);
 }
 END_TEST
@@ -854,6 +892,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, cluster_mode_is_named);
     tcase_add_test(tests, bash_completes);
     suite_add_tcase(suite, tests);
+    suite_add(suite, "stops", tls_survives_stops, 60);
     suite_add(suite, "variables", unprefixed_variables_are_named, 60);
     TCase *loading = tcase_create("loading");
     suite_set_timeout(loading, 60);

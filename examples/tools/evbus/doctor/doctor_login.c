@@ -55,7 +55,7 @@ static bool accept_tls(struct wire *wire)
 {
     SSL_CTX *context = SSL_CTX_new(TLS_server_method());
     bool done = context && certify(context) && (wire->ssl = SSL_new(context)) &&
-                SSL_set_fd(wire->ssl, wire->fd) == 1 && SSL_accept(wire->ssl) == 1;
+                SSL_set_fd(wire->ssl, wire->fd) == 1 && wire_handshake(wire->ssl);
     SSL_CTX_free(context);
     return done;
 }

@@ -166,7 +166,7 @@ bool wire_handshake(SSL *ssl)
     int rc;
     do {
         errno = 0;
-        rc = SSL_connect(ssl);
+        rc = SSL_is_server(ssl) ? SSL_accept(ssl) : SSL_connect(ssl);
     } while (rc != 1 && errno == EINTR);
     return rc == 1;
 }

@@ -30,7 +30,7 @@ int wire_connect_any(struct wire *wire, const struct addrinfo *list);
  * with NULL, to a plaintext PING. No credentials are sent. */
 bool wire_peer_answers(const struct wire *wire, const char *tls_name);
 void wire_take(struct wire *wire, int fd); /* a connection that exists */
-/* SSL_connect(), resumed if the process is stopped and continued. errno belongs to a failure. */
+/* Of a client or server; resumed if the process is stopped and continued. A failure sets errno. */
 bool wire_handshake(struct ssl_st *ssl);
 /* The next reply; NULL: none came, wire->why has the reason, and the connection is closed. */
 redisReply *wire_read(struct wire *wire);
