@@ -79,9 +79,10 @@ static void check_request_limit(struct doctor *doctor, const char *name)
     if (read_config(doctor, name, value, sizeof value) && atoll(value) < encoded)
         doctor_say(doctor, "buffer", DOCTOR_WARNING,
                    "Redis disconnects a publisher whose message exceeds %.1f MB, and an encoded "
-                   "event can take %.1f MB\nRaise it in redis-cli: CONFIG SET %s %lld; or lower "
-                   "event.max.bytes",
-                   (double)atoll(value) / 1e6, (double)encoded / 1e6, name, encoded);
+                   "event can take %.1f MB\nRaise it in redis-cli: CONFIG SET %s %lld; or set "
+                   "event.max.bytes=%lld",
+                   (double)atoll(value) / 1e6, (double)encoded / 1e6, name, encoded,
+                   atoll(value) / 2);
 }
 
 static void check_memory(struct doctor *doctor)
