@@ -56,7 +56,7 @@ static bool describe_waiting(const evbus_sub *sub, char text[EVB_REASON_TEXT])
 {
     const struct evb_flow *flow = sub->extra->flow;
     int inputs = flow ? atomic_load(&flow->waiting) : 0;
-    if (flow && evb_flow_waits_for_room(flow))
+    if (flow && evb_flow_lacks_room(flow))
         snprintf(text, EVB_REASON_TEXT,
                  "%.255s starts no events until there is room for those that its handlers publish",
                  sub->entry->pattern);

@@ -35,11 +35,8 @@ void evb_flow_resume(struct evb_flow *flow)
 static void block_for_pause(struct evb_flow *flow)
 {
     int64_t below = 0;
-    if (!atomic_compare_exchange_strong(&flow->resume_below, &below, 1))
-        return;
-    if (atomic_load(&flow->pending) == 0 && !atomic_load(&flow->is_stuck))
-        atomic_store(&flow->progress_ms, evb_clock_rough_ms());
-    evb_flow_resume(flow);
+    if (atomic_compare_exchange_strong(&flow->resume_below, &below, 1))
+        evb_flow_resume(flow);
 }
 
 /* The conditions are read again after blocking, because another thread may have changed them before
@@ -110,9 +107,36 @@ bool evb_flow_waits_for_room(const struct evb_flow *flow)
     return atomic_load(&flow->paused) && evb_flow_is_blocked(flow);
 }
 
+/* Between two pauses, the input is on its way back, unless another process has taken it. */
+static bool is_between_pauses(const struct evb_flow *flow)
+{
+    enum { RETURN_MS = 5000 };
+    return atomic_load(&flow->floor_ms) &&
+           evb_clock_rough_ms() - atomic_load(&flow->seen_ms) < RETURN_MS;
+}
+
+bool evb_flow_lacks_room(const struct evb_flow *flow)
+{
+    return evb_flow_waits_for_room(flow) || is_between_pauses(flow);
+}
+
+void evb_flow_note_level(struct evb_flow *flow, int64_t events)
+{
+    int64_t now_ms = evb_clock_rough_ms();
+    bool goes_on =
+        is_between_pauses(flow) || (atomic_load(&flow->floor_ms) && atomic_load(&flow->is_stuck));
+    if (!goes_on || events < flow->floor) {
+        flow->floor = events;
+        atomic_store(&flow->floor_ms, now_ms);
+    }
+    atomic_store(&flow->seen_ms, now_ms);
+}
+
 int64_t evb_flow_stalled_ms(const struct evb_flow *flow)
 {
-    if (atomic_load(&flow->pending) == 0 && !evb_flow_waits_for_room(flow))
-        return 0;
-    return evb_clock_rough_ms() - atomic_load(&flow->progress_ms);
+    int64_t now_ms = evb_clock_rough_ms(), floor_ms = atomic_load(&flow->floor_ms);
+    int64_t since_ms = atomic_load(&flow->pending) ? atomic_load(&flow->progress_ms) : now_ms;
+    if (floor_ms && floor_ms < since_ms && evb_flow_lacks_room(flow))
+        since_ms = floor_ms;
+    return now_ms - since_ms;
 }

@@ -104,6 +104,8 @@ struct evb_flow {
     atomic_int width;         /* the limit of `calls`; 0: none */
     atomic_uint overlaps;     /* calls that began beside another */
     atomic_uint collisions;   /* in `returning` */
+    _Atomic int64_t floor_ms; /* monotonic: when `floor` was reached; 0: an input has ended since */
+    _Atomic int64_t seen_ms;  /* monotonic: when a pause last checked the obstacle */
     _Atomic uint32_t returning[EVB_FLOW_RETURNING]; /* a cache of inputs that were short of room */
 
     /* under the subscription's lock */
@@ -119,6 +121,7 @@ struct evb_flow {
     /* loop only */
     bool job_parked; /* the backlog's job waits for `job` */
     struct evb_pause pause;
+    int64_t floor; /* the fewest events in the obstacle, over all pauses since an input ended */
 };
 
 /* If the subscription is blocked, makes it check again soon. */
@@ -142,9 +145,12 @@ void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed);
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share);
 bool evb_flow_is_exempt(const struct evb_flow *flow); /* nothing blocks it now */
 bool evb_flow_is_blocked(const struct evb_flow *flow);
-bool evb_flow_waits_for_room(const struct evb_flow *flow); /* it is blocked by a pause */
-/* For how long none of its follow-ups has left the outbox, or its obstacle has not drained; 0: it
- * waits for neither. */
+bool evb_flow_waits_for_room(const struct evb_flow *flow);       /* it is blocked by a pause */
+void evb_flow_note_level(struct evb_flow *flow, int64_t events); /* of its obstacle; loop only */
+/* It waits for room, or has just done so and no input has ended since. */
+bool evb_flow_lacks_room(const struct evb_flow *flow);
+/* For how long none of its follow-ups has left the outbox, or its obstacle has not drained further;
+ * 0: it waits for neither. */
 int64_t evb_flow_stalled_ms(const struct evb_flow *flow);
 
 #endif

@@ -58,6 +58,8 @@ static void set_obstacle(struct evb_flow *flow, struct evb_obstacle obstacle)
     struct evb_obstacle old = flow->obstacle;
     flow->obstacle = atomic_load(&flow->ended) ? (struct evb_obstacle){0} : hold(flow, obstacle);
     atomic_store(&flow->has_obstacle, flow->obstacle.bus != NULL);
+    if (identify(old) != identify(flow->obstacle))
+        atomic_store(&flow->floor_ms, 0);
     pthread_mutex_unlock(&flow->sub->lock);
     release(flow, old);
 }
@@ -368,6 +370,8 @@ bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *resu
         loss = EVB_FLOW_BACKLOG_TOO_SMALL;
     if (passes)
         evb_shortage_remember(input);
+    else
+        atomic_store(&flow_of(input)->floor_ms, 0);
     atomic_store(&input->run.excused, passes);
     flow_of(input)->all->report(input->sub, loss);
     return passes;
@@ -390,6 +394,7 @@ void evb_shortage_finish(const struct evb_input *input)
         set_obstacle(flow, (struct evb_obstacle){0}); /* which ends a pause */
     atomic_store(&flow->timeouts, 0);
     atomic_store(&flow->is_stuck, false);
+    atomic_store(&flow->floor_ms, 0);
     adjust_width(flow, 1);
 }
 
@@ -404,7 +409,6 @@ static bool has_enough_room(struct evb_flow *flow, struct evb_level level)
     if (level.events < pause->lowest) {
         pause->lowest = level.events;
         pause->lowest_ms = now_ms;
-        atomic_store(&flow->progress_ms, evb_clock_rough_ms());
     }
     if (level.events > pause->lowest &&
         pause->first - level.events <= (pause->first - pause->lowest) / 4)
@@ -418,6 +422,8 @@ bool evb_shortage_may_resume(struct evb_flow *flow)
     struct evb_obstacle obstacle = get_obstacle(flow);
     struct evb_level level = obstacle.bus ? flow->all->measure(obstacle) : (struct evb_level){0};
     release(flow, obstacle);
+    if (obstacle.bus)
+        evb_flow_note_level(flow, level.events);
     bool has_room = has_enough_room(flow, level);
     int timeouts = atomic_load(&flow->timeouts);
     if (!has_room && evb_clock_mono_ms() - flow->pause.lowest_ms < PATIENCE_MS << timeouts)

@@ -533,6 +533,45 @@ START_TEST(inputs_get_their_share_beside_a_bulk_publisher)
 }
 END_TEST
 
+static bool is_healthy(void *unused)
+{
+    (void)unused;
+    return evbus_stat(bus, "healthy") == 1;
+}
+
+/* Takes two events, and refills the backlog unless the handler has. */
+static void contend(void)
+{
+    for (int i = 0; i < 2; i++) {
+        evbus_event *event;
+        if (evbus_queue_next(backlog, 0, &event, NULL) > 0)
+            evbus_event_unref(event);
+    }
+    nap_us(20000);
+    while (publish_some(NULL, 1) >= 0)
+        continue;
+    nap_us(20000);
+}
+
+/* Room keeps coming, and parts of the output reach Redis, but no input ever gets enough. */
+START_TEST(starved_subscription_is_degraded)
+{
+    fan_out = ROOM - 1;
+    start(workers[_i], open_with_backlog());
+    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    send_inputs(0, 1);
+    for (struct wait wait = wait_for(SOON); !health_says("until there is room"); contend())
+        ck_assert_msg(wait_more(&wait), "healthy after %d failures", failures);
+    for (int enough = failures + 2; failures < enough; contend())
+        ck_assert(!is_healthy(NULL));
+    ck_assert_int_eq(done, 0);
+    start_draining();
+    expect_each_done_once(1);
+    ck_assert(until(is_healthy, NULL, SOON));
+    stop();
+}
+END_TEST
+
 /* As the bindings that wait for room by themselves. */
 static int retry_and_fail(evbus_event *input)
 {
@@ -759,6 +798,7 @@ int main(int argc, char **argv)
     add(suite, "burst", burst_of_another_publisher_costs_no_input, 1);
     add(suite, "pull", pull_of_several_jobs_gets_smaller, 1);
     add(suite, "bulk", inputs_get_their_share_beside_a_bulk_publisher, KINDS);
+    add(suite, "starved", starved_subscription_is_degraded, 1);
     add(suite, "retried", failure_after_a_successful_retry_uses_an_attempt, 1);
     add(suite, "alone", call_that_alone_overflows_the_outbox_is_not_repeated, 2);
     add(suite, "collide", calls_that_alone_overflow_a_backlog_end_although_their_ids_collide, 1);
