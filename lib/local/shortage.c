@@ -382,7 +382,7 @@ void evb_shortage_finish(const struct evb_input *input)
     const struct evb_run *run = &input->run;
     struct evb_flow *flow = flow_of(input);
     const void *obstacle = atomic_load(&run->refused_by), *ignored = atomic_load(&run->ignored);
-    if (!ignored && !obstacle && !atomic_load(&flow->width))
+    if (!ignored && !obstacle && !atomic_load(&flow->width) && !atomic_load(&flow->floor_ms))
         return;
     int failures = atomic_load(&run->failures);
     if (failures >= run->inputs)
