@@ -85,7 +85,7 @@ struct evb_simulation {           /* of simulate_bus.c, between a test's thread 
     atomic_int request;           /* for the next turn: an enum evb_request */
     _Atomic int64_t horizon_ms;   /* monotonic: the end of the current evbus_memory_step() */
     atomic_bool has_acted;        /* the request has changed something */
-    atomic_bool has_pause;        /* an EVB_TIMER_PAUSE was running after the last turn */
+    atomic_bool has_pause;        /* a pause of its own was running after the last turn */
     _Atomic int64_t idle_till_ms; /* monotonic: only periodic work is due before; 0: not idle */
     /* loop only */
     int64_t disconnected_ms; /* monotonic: when a turn last found it so */

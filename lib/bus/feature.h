@@ -81,6 +81,8 @@ struct evb_feature {
     /* Counts in their subscriptions' `blocked` the running handlers that time out by that monotonic
      * time. True: there are more than before. */
     bool (*find_blocked)(struct evbus *bus, int64_t horizon_ms);
+    /* Whether an input that found no room waits for its next run. `ends` makes that due now. */
+    bool (*find_pauses)(struct evbus *bus, bool ends);
     bool (*reconnect)(struct evbus *bus); /* true: it had a connection that was waiting to retry */
     void (*renew)(struct evbus *bus);     /* its EVB_TIMER_RENEWAL timers are about to fire early */
     void (*clear)(struct evbus *bus);     /* discards pending work; the bus is disconnected */

@@ -54,6 +54,14 @@ static bool reconnect(struct evbus *bus)
     return any;
 }
 
+static bool find_pauses(struct evbus *bus, bool ends)
+{
+    bool any = evb_timer_has_pause(&bus->loop);
+    EVB_FEATURES(find_pauses, feature)
+        any |= evb_bus_is_open(bus) && feature->find_pauses(bus, ends);
+    return any;
+}
+
 /* Groups and claims clear their own backlogs. */
 static void clear_backlogs(struct evbus *bus)
 {
@@ -105,6 +113,7 @@ static bool serve(struct evbus *bus, enum evb_request request)
         return reconnect(bus);
     case EVB_REQUEST_END_PAUSES:
         evb_timer_fire_early(&bus->loop, EVB_TIMER_PAUSE);
+        find_pauses(bus, true);
         break;
     case EVB_REQUEST_RENEW:
         EVB_FEATURES(renew, feature)
@@ -168,7 +177,7 @@ static void end_turn(struct evb_ahead *ahead)
 {
     struct evbus *bus = bus_of(ahead);
     atomic_store(&bus->simulation.idle_till_ms, bus->loop.own ? idle_till_ms(bus) : 0);
-    atomic_store(&bus->simulation.has_pause, evb_timer_has_pause(&bus->loop));
+    atomic_store(&bus->simulation.has_pause, find_pauses(bus, false));
 }
 
 void evb_simulate_init(struct evbus *bus)

@@ -41,6 +41,7 @@ struct attempts {
     _Atomic int64_t due_ms; /* also used through `failing` */
     unsigned interruptions; /* the subscription's count when the call began */
     bool is_final;          /* the bus is closing, and no successor could get the event */
+    bool is_excused;        /* the last failure was for lack of room */
 
     /* under the lock of `retrier` */
     struct evb_node failing;
@@ -260,8 +261,10 @@ static int64_t judge_failure(struct attempts *attempts, struct evb_call *call,
                              const struct evb_result *result)
 {
     int attempt = attempts->delivery.attempt;
-    if (!attempts->is_final && evb_shortage_excuses(evb_event_input(call->event), result)) {
-        evb_input_await(evb_event_input(call->event), ignore_follow_ups); /* for flow control */
+    struct evb_input *input = evb_event_input(call->event);
+    attempts->is_excused = !attempts->is_final && evb_shortage_excuses(input, result);
+    if (attempts->is_excused) {
+        evb_input_await(input, ignore_follow_ups); /* for flow control */
         call->outcome = EVB_ANSWER_NOT_CALLED;
         return NO_ROOM_MS;
     }
@@ -421,6 +424,22 @@ int64_t evb_retrier_resume(struct evb_retrier *retrier, int64_t now_ms)
     int64_t next_ms = take_due(retrier, now_ms, &due);
     end_backoffs(retrier->sub, &due);
     return next_ms;
+}
+
+bool evb_retrier_find_pauses(struct evb_retrier *retrier, bool ends)
+{
+    bool any = false;
+    pthread_mutex_lock(&retrier->sub->lock);
+    EVB_LIST_EACH(&retrier->waiting, node) {
+        struct attempts *attempts = evb_container(node, struct attempts, waiting);
+        any |= attempts->is_excused;
+        if (ends && attempts->is_excused)
+            retrier->due_ms = attempts->due_ms = 0;
+    }
+    pthread_mutex_unlock(&retrier->sub->lock);
+    if (ends)
+        evb_retrier_resume(retrier, 0);
+    return any;
 }
 
 void evb_retrier_interrupt(struct evb_retrier *retrier)

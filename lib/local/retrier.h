@@ -42,8 +42,9 @@ void evb_retrier_init(struct evb_retrier *retrier, evbus_sub *sub, struct evb_lo
 void evb_retrier_fini(struct evb_retrier *retrier);
 
 /* Ends the backoffs that are due. Returns the monotonic time of the next; INT64_MAX: none. Loop
- * only, like the next four. */
+ * only, like the next five. */
 int64_t evb_retrier_resume(struct evb_retrier *retrier, int64_t now_ms);
+bool evb_retrier_find_pauses(struct evb_retrier *retrier, bool ends); /* see bus/feature.h */
 /* Ends all backoffs, including those that the running calls would begin. */
 void evb_retrier_interrupt(struct evb_retrier *retrier);
 /* Ends all backoffs for closing. An event gets one last attempt unless leave() returns true, in

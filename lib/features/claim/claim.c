@@ -75,6 +75,14 @@ static bool close_claims(struct evbus *bus, enum evb_close_phase phase)
     return !is_busy(bus, phase);
 }
 
+static bool find_pauses(struct evbus *bus, bool ends)
+{
+    bool any = false;
+    EVB_LIST_EACH(&evb_claims_of(bus)->subs, node)
+        any |= evb_claim_find_pauses(evb_container(node, struct evb_claim_sub, node), ends);
+    return any;
+}
+
 static void clear_claims(struct evbus *bus)
 {
     EVB_LIST_EACH(&evb_claims_of(bus)->subs, node)
@@ -111,6 +119,7 @@ const struct evb_feature evb_feature_claim = {.state = sizeof(struct evb_claims)
                                               .link_up = on_link_up,
                                               .link_down = on_link_down,
                                               .close = close_claims,
+                                              .find_pauses = find_pauses,
                                               .clear = clear_claims,
                                               .free = free_claims,
                                               .attach = evb_claim_sub_attach,

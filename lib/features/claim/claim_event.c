@@ -385,6 +385,22 @@ void evb_claim_unpark(struct evb_claim_sub *claims)
     unlock(claims);
 }
 
+bool evb_claim_find_pauses(struct evb_claim_sub *claims, bool ends)
+{
+    bool any = false;
+    lock(claims);
+    for (int level = 0; level < EVB_CLAIM_LEVELS; level++)
+        EVB_LIST_EACH(&claims->waiting[level], node) {
+            any |= claim_of(node)->lacked_room;
+            if (ends && claim_of(node)->lacked_room)
+                move(claim_of(node), EVB_CLAIM_PARKED);
+        }
+    unlock(claims);
+    if (ends && any)
+        evb_claim_post(claims);
+    return any;
+}
+
 void evb_claim_spend(struct evb_claim *claim)
 {
     lock(claim->claims);

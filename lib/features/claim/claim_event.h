@@ -62,6 +62,7 @@ struct evb_claim {
     bool unclaimed;               /* handled without, for Redis was away */
     bool seen;                    /* somebody else had it in progress */
     bool returned;                /* SETTLING: released unstarted; it becomes FRESH again */
+    bool lacked_room;             /* its last run did, and is to be repeated */
     bool lapsed;
     int level, tries;
 };
@@ -129,6 +130,7 @@ enum evb_claim_state evb_claim_state_of(const struct evb_claim *claim);
 void evb_claim_set_until(struct evb_claim *claim, int64_t until_ms);
 bool evb_claim_holds_back(struct evb_claim_sub *claims); /* some events are not claimed yet */
 bool evb_claim_is_empty(struct evb_claim_sub *claims);
+bool evb_claim_find_pauses(struct evb_claim_sub *claims, bool ends); /* see bus/feature.h */
 /* Frees it. `passed`: the event need not be redelivered. */
 void evb_claim_finish(struct evb_claim *claim, bool passed);
 void evb_claim_drop(struct evb_claim *claim); /* frees it, and counts the event as dropped */

@@ -172,6 +172,7 @@ static void finish_awaiting(struct evb_claim *claim, bool safe)
 static void on_follow_ups(struct evb_input *input, bool safe)
 {
     struct evb_claim *claim = input->user;
+    claim->lacked_room = !safe && !atomic_load(&input->lost);
     finish_awaiting(claim, safe);
     evb_claim_post(claim->claims);
 }
@@ -445,6 +446,7 @@ static void renew_all(struct evb_claim_sub *claims, int64_t now_ms, int64_t *nex
 static bool ask_for(struct evb_claim *claim)
 {
     claim->asked = true;
+    claim->lacked_room = false;
     if (claim->lease.verb != EVB_KEY_LEASE_NONE || ask(claim, EVB_KEY_LEASE_TAKE))
         return true;
     evb_claim_move_back(claim);

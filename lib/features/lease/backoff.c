@@ -155,6 +155,14 @@ static void on_ended(evbus_sub *sub)
         evb_bus_progress(sub->keeper);
 }
 
+static bool find_pauses(struct evbus *bus, bool ends)
+{
+    bool any = false;
+    EVB_LIST_EACH(backoffs_of(bus), node)
+        any |= evb_retrier_find_pauses(&evb_container(node, struct backoff, node)->retrier, ends);
+    return any;
+}
+
 static void clear(struct evbus *bus)
 {
     EVB_LIST_EACH(backoffs_of(bus), node)
@@ -171,6 +179,7 @@ const struct evb_feature evb_feature_durable_backoff = {.state = sizeof(struct e
                                                         .open = open_backoffs,
                                                         .progress = look,
                                                         .close = close_backoffs,
+                                                        .find_pauses = find_pauses,
                                                         .clear = clear,
                                                         .attach = attach,
                                                         .start = start,

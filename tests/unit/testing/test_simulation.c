@@ -4,6 +4,7 @@
 #include "harness/until.h"
 #include <evbus_test.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define URL     "memory://simulation"
@@ -383,6 +384,66 @@ START_TEST(clear_ends_a_pause_for_lack_of_room)
 }
 END_TEST
 
+static const char *const redelivering[] = {"group=g",
+                                           "durable=d",
+                                           "durable=d retries=3",
+                                           "leader=l",
+                                           "leader=l retries=3",
+                                           "claim=c",
+                                           "claim=c durable=d",
+                                           "durable=d retries=3 deliver=workers key=none",
+                                           "claim=c deliver=workers key=none"};
+
+enum { REDELIVERING = sizeof redelivering / sizeof *redelivering, INPUTS = 10, PARTS = 20 };
+
+static atomic_uint parts_of[INPUTS];
+
+/* The first inputs have little output, so the others start before there is room for theirs. */
+static int count_parts(int input)
+{
+    return input < 2 ? PARTS / 4 : PARTS;
+}
+
+static int publish_parts(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    int input = (int)strtol(evbus_event_data(event, NULL), NULL, 10);
+    for (int part = 0; part < count_parts(input); part++) {
+        char data[16];
+        snprintf(data, sizeof data, "%d", input * PARTS + part);
+        if (evbus_publish(bus, "invoice.due", data) < 0)
+            return -1;
+    }
+    return 0;
+}
+
+static int note_part(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    long number = strtol(evbus_event_data(event, NULL), NULL, 10);
+    parts_of[number / PARTS] |= 1U << number % PARTS;
+    return 0;
+}
+
+START_TEST(idle_waits_for_inputs_that_found_no_room)
+{
+    evbus *peer = bus;
+    bus = bus_with("redis.url", URL, "lease.ttl", "30s", "outbox.events", "24", "outbox.full",
+                   _i % 2 ? "drop-oldest" : "reject", NULL);
+    bus_subscribe(peer, "invoice.due", NULL, note_part, NULL);
+    bus_subscribe(bus, "order.paid", redelivering[_i / 2], publish_parts, NULL);
+    advance(0);
+    for (int input = 0; input < INPUTS; input++) {
+        parts_of[input] = 0;
+        ck_assert_int_ge(evbus_publish(peer, "order.paid", (char[]){(char)('0' + input), 0}), 0);
+    }
+    advance(0);
+    for (int input = 0; input < INPUTS; input++)
+        ck_assert_uint_eq(parts_of[input], (1U << count_parts(input)) - 1);
+    bus_end(peer);
+}
+END_TEST
+
 START_TEST(idle_waits_for_the_reconnect_but_not_for_an_outage)
 {
     subscribe_kind(bus, 1);
@@ -510,6 +571,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, clear_discards_follow_ups_and_dead_letters, 0, KINDS + 1);
     tcase_add_loop_test(tests, idle_waits_for_the_reconnect_but_not_for_an_outage, 0, 3);
     tcase_add_loop_test(tests, month_keeps_leases_and_groups_alive, 0, KINDS);
+    tcase_add_loop_test(tests, idle_waits_for_inputs_that_found_no_room, 0, 2 * REDELIVERING);
     tcase_add_test(tests, idle_waits_out_the_pause_of_the_outbox);
     tcase_add_test(tests, publishing_after_a_long_silence_is_no_fault);
     tcase_add_test(tests, standby_takes_over_in_time_after_a_skip);
