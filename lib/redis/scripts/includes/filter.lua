@@ -47,11 +47,10 @@ end
 
 local verdicts = {}
 local function wants_channel(channel)
-  if not filter.patterns then return true end
   if verdicts[channel] == nil then
     local event_type = string.sub(channel, #(filter.prefix or '') + 1)
-    verdicts[channel] = known_patterns[event_type] or may_match(by_word['*'], event_type) or
-        may_match(by_word[string.match(event_type, '^[^.]*')], event_type)
+    verdicts[channel] = not filter.patterns or known_patterns[event_type] or
+        may_match(by_word['*'], event_type) or may_match(by_word[string.match(event_type, '^[^.]*')], event_type)
   end
   return verdicts[channel]
 end
