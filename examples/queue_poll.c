@@ -19,20 +19,26 @@ static void publish_line(evbus *bus, char *line)
         fprintf(stderr, "%s: %s\n", line, evbus_last_error());
 }
 
-/* Publishes every whole line of `text` and moves the rest to its front; answers the rest's length.
- */
-static size_t publish_lines(evbus *bus, char *text, size_t length)
+struct line {
+    char text[4096];
+    size_t length; /* sizeof text: the line is too long */
+};
+
+/* Adds a character to the line. A newline publishes the line. */
+static void add_input(evbus *bus, struct line *line, char c)
 {
-    char *line = text, *end;
-    while ((end = memchr(line, '\n', length - (size_t)(line - text))) != NULL) {
-        *end = '\0';
-        if (line < end)
-            publish_line(bus, line);
-        line = end + 1;
+    if (c != '\n') {
+        if (line->length < sizeof line->text)
+            line->text[line->length++] = c;
+        return;
     }
-    length -= (size_t)(line - text);
-    memmove(text, line, length);
-    return length;
+    if (line->length == sizeof line->text) {
+        fprintf(stderr, "skipped a line that is too long\n");
+    } else if (line->length > 0) {
+        line->text[line->length] = '\0';
+        publish_line(bus, line->text);
+    }
+    line->length = 0;
 }
 
 static void print_waiting(evbus_queue *queue)
@@ -50,7 +56,7 @@ static void print_waiting(evbus_queue *queue)
 static void serve(evbus *bus, evbus_queue *queue)
 {
     char text[4096];
-    size_t length = 0;
+    struct line line = {.length = 0};
     struct pollfd fds[] = {{.fd = evbus_queue_fd(queue), .events = POLLIN},
                            {.fd = STDIN_FILENO, .events = POLLIN}};
     for (;;) {
@@ -60,12 +66,13 @@ static void serve(evbus *bus, evbus_queue *queue)
             print_waiting(queue);
         if (!fds[1].revents)
             continue;
-        ssize_t n = read(STDIN_FILENO, text + length, sizeof text - length);
+        ssize_t n = read(STDIN_FILENO, text, sizeof text);
+        if (n == 0)
+            add_input(bus, &line, '\n'); /* the last line may lack its newline */
         if (n <= 0)
             return;
-        length = publish_lines(bus, text, length + (size_t)n);
-        if (length == sizeof text)
-            length = 0; /* a line that long is no event */
+        for (ssize_t i = 0; i < n; i++)
+            add_input(bus, &line, text[i]);
     }
 }
 

@@ -24,16 +24,19 @@ static void where_to_begin(const char *path, char *option, size_t room)
 }
 
 /* Saves the position of a handled event. After a crash before this, the event is repeated. */
-static void note(const char *path, const char *position)
+static int note(const char *path, const char *position)
 {
     char fresh[4096];
     if (!path || !position) /* an event that is not in the history has no position */
-        return;
+        return 0;
     snprintf(fresh, sizeof fresh, "%s.new", path);
     FILE *file = fopen(fresh, "w");
     if (!file || fprintf(file, "%s\n", position) < 0 || fclose(file) != 0 ||
-        rename(fresh, path) != 0)
+        rename(fresh, path) != 0) {
         perror(fresh);
+        return 1;
+    }
+    return 0;
 }
 
 /* The position of the newest stored event; "" if there is none. */
@@ -68,9 +71,17 @@ int main(int argc, char **argv)
     while (rc == 0 && evbus_queue_next(queue, at_end ? IDLE_MS : TIMEOUT_MS, &event, NULL) == 1) {
         const char *position = evbus_event_position(event), *data = evbus_event_data(event, NULL);
         printf("%s %s %s\n", position ? position : "-", evbus_event_type(event), data ? data : "-");
-        note(path, position);
+        rc = fflush(stdout) != 0 || ferror(stdout); /* a crash would lose buffered output */
+        if (rc == 0)
+            rc = note(path, position);
+        else
+            perror("standard output");
         at_end = at_end || (position && strcmp(position, end) == 0);
         evbus_event_unref(event);
+    }
+    if (rc == 0 && !at_end && evbus_mode(bus) == EVBUS_MODE_DEGRADED) {
+        fprintf(stderr, "the replay is incomplete: Redis is unreachable\n");
+        rc = 1;
     }
     evbus_unsubscribe(sub);
     evbus_unsubscribe(gaps);

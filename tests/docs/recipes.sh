@@ -205,6 +205,29 @@ END
 
 runs_cleanly() { timeout 100 "${@:2}" >"$work/$1.out" && has_no_null "$1"; } # runs_cleanly NAME COMMAND...
 
+# ---- failures are reported ----
+
+fails_with() { # fails_with PATTERN COMMAND...: exit status 1 and that error message
+    timeout -s KILL 30 "${@:2}" 2>"$work/error"
+    [ $? = 1 ] && grep -qe "$1" "$work/error"
+}
+
+replay_saves_only_written_events() {
+    fails_with 'standard output' "$B/replay" "$work/position" >/dev/full && [ ! -e "$work/position" ]
+}
+
+replay_fails_if_it_cannot_save() { fails_with missing/position "$B/replay" "$work/missing/position" >/dev/null; }
+
+queue_poll_publishes_an_unterminated_line() {
+    printf 'a 1\nb 2' | EVBUS_BUS_MODE=local-only "$B/queue_poll" | diff - <(printf 'a 1\nb 2\n')
+}
+
+queue_poll_skips_all_of_a_long_line() {
+    printf 'a %8190stail 1\nb 2\n' x | EVBUS_BUS_MODE=local-only "$B/queue_poll" 2>"$work/error" |
+        diff - <(echo 'b 2') &&
+        grep 'too long' "$work/error"
+}
+
 # ---- the transactional outbox ----
 
 # The process kills itself at step KILL_AT: before each SQL statement, and before and after each event and flush.
@@ -342,6 +365,15 @@ for source in examples/*.c; do
     check "$source was tried" test -e "$work/$(basename "$source" .c).out"
 done
 check 'loop prints that it has closed' printed loop
+
+for name in priorities batches; do
+    check "$name fails if it cannot subscribe" fails_with 'option group' env EVBUS_BUS_MODE=local-only "$work/$name"
+    check "$name reports a bad setting" fails_with OUTBOX_EVENTS env EVBUS_OUTBOX_EVENTS=x "$work/$name"
+done
+for behaviour in replay_saves_only_written_events replay_fails_if_it_cannot_save \
+    queue_poll_publishes_an_unterminated_line queue_poll_skips_all_of_a_long_line; do
+    check "${behaviour//_/ }" $behaviour
+done
 
 check 'the outbox compiles' build orders 'A transactional outbox' '' -include "$work/steps.h"
 check 'it is killed at every step' kill_at_every_step orders
