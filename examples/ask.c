@@ -1,7 +1,7 @@
 /*
  * ask.c - request-reply. The first two forms use the Redis that EVBUS_REDIS_URL names.
  *
- *   ask serve      answers requests until its standard input ends
+ *   ask serve      answers requests until its standard input ends, or it gets SIGTERM
  *   ask TEXT...    sends each text as a request, and prints the reply
  *   ask            does both in one process, without Redis
  *
@@ -9,9 +9,12 @@
  */
 #include <ctype.h>
 #include <evbus.h>
+#include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 static int timeout_ms = 5000;
 
@@ -61,9 +64,17 @@ static int ask_all(evbus *bus, char **texts)
     return failed;
 }
 
+/* Makes reading fail, so that the program ends normally and sends its remaining events. */
+static void on_sigterm(int number)
+{
+    (void)number;
+    dup2(open("/dev/null", O_WRONLY), STDIN_FILENO);
+}
+
 static int serve(evbus *bus, char **unused)
 {
     (void)unused;
+    signal(SIGTERM, on_sigterm);
     evbus_sub *sub = evbus_subscribe(bus, "text.upper", NULL, on_request, bus);
     int rc = sub ? evbus_sub_wait(sub, timeout_ms) : -1;
     puts(rc == 0 ? "serving" : evbus_last_error());

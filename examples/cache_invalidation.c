@@ -18,11 +18,14 @@
 #define _GNU_SOURCE
 #endif
 #include <evbus_jansson.h>
+#include <fcntl.h>
 #include <pthread.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 enum { ROOM = 500, MAX_AGE_MS = 300000, OFFLINE_MAX_AGE_MS = 1000 };
 
@@ -123,10 +126,18 @@ static int on_refill(evbus_sub *sub, evbus_event *event, void *bus)
     return rc < 0 ? rc : 0;
 }
 
+/* Makes reading fail, so that the program ends normally and sends its remaining events. */
+static void on_sigterm(int number)
+{
+    (void)number;
+    dup2(open("/dev/null", O_WRONLY), STDIN_FILENO);
+}
+
 int main(void)
 {
     char line[100], id[64];
     setvbuf(stdout, NULL, _IOLBF, 0);
+    signal(SIGTERM, on_sigterm);
     /* If this returns NULL, subscribing fails and the first error stays. */
     evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
     evbus_sub *subs[] = {

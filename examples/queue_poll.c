@@ -5,7 +5,9 @@
  */
 #include <evbus.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -76,8 +78,16 @@ static void serve(evbus *bus, evbus_queue *queue)
     }
 }
 
+/* Makes reading fail, so that the program ends normally and sends its remaining events. */
+static void on_sigterm(int number)
+{
+    (void)number;
+    dup2(open("/dev/null", O_WRONLY), STDIN_FILENO);
+}
+
 int main(void)
 {
+    signal(SIGTERM, on_sigterm);
     evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
     evbus_queue *queue = evbus_queue_open(bus, "size=10000 full=drop-oldest");
     evbus_sub *sub = evbus_queue_subscribe(queue, ">", NULL, 0);

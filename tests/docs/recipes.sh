@@ -348,11 +348,7 @@ for name in "${!early_pids[@]}"; do
     within has_ended "${early_pids[$name]}" || kill -9 "${early_pids[$name]}"
     wait "${early_pids[$name]}"
     status=$?
-    case $name in
-    ask | cache_invalidation | queue_poll) expected=143 ;; # these read standard input, and do not catch signals
-    *) expected=0 ;;
-    esac
-    check "$name exits with status $expected (got $status)" test $status = $expected
+    check "$name exits with status 0 (got $status)" test $status = 0
     check "$name prints no null pointer" has_no_null "$name"
     [ -z "${headings[$name]-}" ] || check "$name leaves its backlog" test "$(wc -l <"$work/$name.out")" -lt 200
 done 2>/dev/null
