@@ -267,9 +267,8 @@ int evb_admin_post_text(struct evb_admin *call, const char *name, evbus_text_fn 
     return post(call, name, NULL, fn, user);
 }
 
-int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, char **text)
+static int run(struct evb_admin *call, const char *name, int timeout_ms, struct evb_caller *caller)
 {
-    struct evb_caller caller;
     if (!call)
         return evbus_last_code();
     int rc = evb_op_check_timeout(call->op.bus, name, timeout_ms);
@@ -277,11 +276,22 @@ int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, cha
         evb_admin_free(call);
         return rc;
     }
-    rc = evb_op_run(&call->op, &caller, timeout_ms);
+    rc = evb_op_run(&call->op, caller, timeout_ms);
     if (rc == EVBUS_ETIMEDOUT)
         evb_fail(rc, "Redis has not answered within %d ms (%s): the call can be repeated",
-                 timeout_ms, caller.why);
-    if (text)
-        *text = caller.value;
+                 timeout_ms, caller->why);
     return rc;
+}
+
+int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms)
+{
+    struct evb_caller caller;
+    return run(call, name, timeout_ms, &caller);
+}
+
+char *evb_admin_wait_text(struct evb_admin *call, const char *name, int timeout_ms)
+{
+    struct evb_caller caller = {0};
+    run(call, name, timeout_ms, &caller);
+    return caller.value;
 }

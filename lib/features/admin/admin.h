@@ -40,13 +40,13 @@ struct evb_admin_scan *evb_admin_scan_of(const struct evb_admin *call);
 /* Allocates a zeroed call of `size` bytes. Returns NULL and sets the last error on failure. */
 void *evb_admin_new(struct evbus *bus, size_t size);
 void evb_admin_free(struct evb_admin *call); /* for a call that was not posted */
-/* The next three implement the public function `name`. If `call` is NULL because creating it
+/* The next four implement the public function `name`. If `call` is NULL because creating it
  * failed, they return that error. 0: `fn` is called later. After an error the call is freed. */
 int evb_admin_post(struct evb_admin *call, const char *name, evbus_done_fn fn, void *user);
 int evb_admin_post_text(struct evb_admin *call, const char *name, evbus_text_fn fn, void *user);
-/* Posts the call, waits and returns its result. The caller owns *text. `text` is NULL if the call
- * produces no text. */
-int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms, char **text);
+/* Post the call, wait and return its result. The caller owns the text; NULL: an error. */
+int evb_admin_wait(struct evb_admin *call, const char *name, int timeout_ms);
+char *evb_admin_wait_text(struct evb_admin *call, const char *name, int timeout_ms);
 
 /* How long a group member may be silent before it counts as dead. */
 int64_t evb_admin_silence_ms(const struct evb_admin *call);

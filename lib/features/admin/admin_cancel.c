@@ -120,5 +120,5 @@ int evbus_cancel_async(evbus *bus, const char *type, const char *id, evbus_done_
 
 int evbus_cancel(evbus *bus, const char *type, const char *id, int timeout_ms)
 {
-    return evb_admin_wait(evb_cancel_new(bus, type, id), __func__, timeout_ms, NULL);
+    return evb_admin_wait(evb_cancel_new(bus, type, id), __func__, timeout_ms);
 }

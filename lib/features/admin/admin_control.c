@@ -22,12 +22,6 @@ static const struct {
     [LIMIT] = {"limit", "the group's limit cannot be set", "+hget +hset +hdel"},
 };
 
-struct request { /* a public function's arguments, borrowed */
-    enum command command;
-    const char *function, *type, *group;
-    int64_t limit;
-};
-
 struct control {
     struct evb_admin base;
     enum command command;
@@ -108,105 +102,95 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
 
 /* ---- any thread ---- */
 
-static int check(const struct request *request)
+static int check(const char *function, const char *type, const char *group, int64_t limit)
 {
-    if (!request->type || !request->group)
-        return evb_fail(EVBUS_EINVAL, "%s: no %s (NULL)", request->function,
-                        request->type ? "group" : "type");
-    if (!*request->group || strlen(request->group) > NAME_MOST)
-        return evb_fail(EVBUS_EINVAL, "%s: a group's name has 1 to %d bytes", request->function,
-                        NAME_MOST);
-    if (request->limit < 0)
-        return evb_fail(EVBUS_EINVAL, "%s: the limit is negative: use 0 for no limit",
-                        request->function);
-    int rc = evb_pattern_check(request->type, strlen(request->type));
+    if (!type || !group)
+        return evb_fail(EVBUS_EINVAL, "%s: no %s (NULL)", function, type ? "group" : "type");
+    if (!*group || strlen(group) > NAME_MOST)
+        return evb_fail(EVBUS_EINVAL, "%s: a group's name has 1 to %d bytes", function, NAME_MOST);
+    if (limit < 0)
+        return evb_fail(EVBUS_EINVAL, "%s: the limit is negative: use 0 for no limit", function);
+    int rc = evb_pattern_check(type, strlen(type));
     return rc < 0 ? rc : 0;
 }
 
 /* NULL: an error. */
-static struct evb_admin *control_new(evbus *bus, const struct request *request)
+static struct evb_admin *control_new(evbus *bus, enum command command, const char *function,
+                                     const char *type, const char *group, int64_t limit)
 {
     struct control *call = evb_admin_new(bus, sizeof *call);
     if (!call)
         return NULL;
-    if (check(request) != 0) {
+    if (check(function, type, group, limit) != 0) {
         evb_admin_free(&call->base);
         return NULL;
     }
-    call->command = request->command;
+    call->command = command;
     call->base.ask = ask;
     call->base.take = take;
     call->base.what = commands[call->command].what;
     call->base.rights = commands[call->command].permissions;
-    call->base.part = evb_partition_of(bus->partition, request->type, strlen(request->type));
-    call->argument = call->command == LIMIT ? request->limit : evb_admin_silence_ms(&call->base);
-    snprintf(call->type, sizeof call->type, "%s", request->type);
-    snprintf(call->group, sizeof call->group, "%s", request->group);
+    call->base.part = evb_partition_of(bus->partition, type, strlen(type));
+    call->argument = call->command == LIMIT ? limit : evb_admin_silence_ms(&call->base);
+    snprintf(call->type, sizeof call->type, "%s", type);
+    snprintf(call->group, sizeof call->group, "%s", group);
     return &call->base;
-}
-
-static int run(evbus *bus, struct request request, int timeout_ms)
-{
-    return evb_admin_wait(control_new(bus, &request), request.function, timeout_ms, NULL);
-}
-
-static int post(evbus *bus, struct request request, evbus_done_fn fn, void *user)
-{
-    return evb_admin_post(control_new(bus, &request), request.function, fn, user);
 }
 
 int evbus_group_pause_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
                             void *user)
 {
-    return post(bus, (struct request){PAUSE, __func__, type, group, 0}, fn, user);
+    return evb_admin_post(control_new(bus, PAUSE, __func__, type, group, 0), __func__, fn, user);
 }
 
 int evbus_group_pause(evbus *bus, const char *type, const char *group, int timeout_ms)
 {
-    return run(bus, (struct request){PAUSE, __func__, type, group, 0}, timeout_ms);
+    return evb_admin_wait(control_new(bus, PAUSE, __func__, type, group, 0), __func__, timeout_ms);
 }
 
 int evbus_group_resume_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
                              void *user)
 {
-    return post(bus, (struct request){RESUME, __func__, type, group, 0}, fn, user);
+    return evb_admin_post(control_new(bus, RESUME, __func__, type, group, 0), __func__, fn, user);
 }
 
 int evbus_group_resume(evbus *bus, const char *type, const char *group, int timeout_ms)
 {
-    return run(bus, (struct request){RESUME, __func__, type, group, 0}, timeout_ms);
+    return evb_admin_wait(control_new(bus, RESUME, __func__, type, group, 0), __func__, timeout_ms);
 }
 
 int evbus_group_purge_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
                             void *user)
 {
-    return post(bus, (struct request){PURGE, __func__, type, group, 0}, fn, user);
+    return evb_admin_post(control_new(bus, PURGE, __func__, type, group, 0), __func__, fn, user);
 }
 
 int evbus_group_purge(evbus *bus, const char *type, const char *group, int timeout_ms)
 {
-    return run(bus, (struct request){PURGE, __func__, type, group, 0}, timeout_ms);
+    return evb_admin_wait(control_new(bus, PURGE, __func__, type, group, 0), __func__, timeout_ms);
 }
 
 int evbus_group_delete_async(evbus *bus, const char *type, const char *group, evbus_done_fn fn,
                              void *user)
 {
-    return post(bus, (struct request){DELETE, __func__, type, group, 0}, fn, user);
+    return evb_admin_post(control_new(bus, DELETE, __func__, type, group, 0), __func__, fn, user);
 }
 
 int evbus_group_delete(evbus *bus, const char *type, const char *group, int timeout_ms)
 {
-    return run(bus, (struct request){DELETE, __func__, type, group, 0}, timeout_ms);
+    return evb_admin_wait(control_new(bus, DELETE, __func__, type, group, 0), __func__, timeout_ms);
 }
 
 int evbus_group_limit_async(evbus *bus, const char *type, const char *group, int64_t events,
                             evbus_done_fn fn, void *user)
 {
-    return post(bus, (struct request){LIMIT, __func__, type, group, events}, fn, user);
+    return evb_admin_post(control_new(bus, LIMIT, __func__, type, group, events), __func__, fn,
+                          user);
 }
 
 int evbus_group_limit(evbus *bus, const char *type, const char *group, int64_t events,
                       int timeout_ms)
 {
-    return run(bus, (struct request){LIMIT, __func__, type, group, events}, timeout_ms);
+    return evb_admin_wait(control_new(bus, LIMIT, __func__, type, group, events), __func__,
+                          timeout_ms);
 }

@@ -305,7 +305,7 @@ int evbus_dead_retry_async(evbus *bus, const evbus_event *letter, evbus_done_fn 
 
 int evbus_dead_retry(evbus *bus, const evbus_event *letter, int timeout_ms)
 {
-    return evb_admin_wait(settle_new(bus, letter, __func__, true), __func__, timeout_ms, NULL);
+    return evb_admin_wait(settle_new(bus, letter, __func__, true), __func__, timeout_ms);
 }
 
 int evbus_dead_drop_async(evbus *bus, const evbus_event *letter, evbus_done_fn fn, void *user)
@@ -315,5 +315,5 @@ int evbus_dead_drop_async(evbus *bus, const evbus_event *letter, evbus_done_fn f
 
 int evbus_dead_drop(evbus *bus, const evbus_event *letter, int timeout_ms)
 {
-    return evb_admin_wait(settle_new(bus, letter, __func__, false), __func__, timeout_ms, NULL);
+    return evb_admin_wait(settle_new(bus, letter, __func__, false), __func__, timeout_ms);
 }

@@ -500,9 +500,7 @@ int evbus_durables_json_async(evbus *bus, evbus_text_fn fn, void *user)
 
 char *evbus_durables_json(evbus *bus, int timeout_ms)
 {
-    char *text = NULL;
-    evb_admin_wait(durables_new(bus, COMPLETE), __func__, timeout_ms, &text);
-    return text;
+    return evb_admin_wait_text(durables_new(bus, COMPLETE), __func__, timeout_ms);
 }
 
 int evbus_durables_quick_json_async(evbus *bus, evbus_text_fn fn, void *user)
@@ -512,7 +510,5 @@ int evbus_durables_quick_json_async(evbus *bus, evbus_text_fn fn, void *user)
 
 char *evbus_durables_quick_json(evbus *bus, int timeout_ms)
 {
-    char *text = NULL;
-    evb_admin_wait(durables_new(bus, QUICK), __func__, timeout_ms, &text);
-    return text;
+    return evb_admin_wait_text(durables_new(bus, QUICK), __func__, timeout_ms);
 }

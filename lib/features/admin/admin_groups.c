@@ -315,7 +315,5 @@ int evbus_groups_json_async(evbus *bus, const char *pattern, evbus_text_fn fn, v
 
 char *evbus_groups_json(evbus *bus, const char *pattern, int timeout_ms)
 {
-    char *text = NULL;
-    evb_admin_wait(groups_new(bus, pattern), __func__, timeout_ms, &text);
-    return text;
+    return evb_admin_wait_text(groups_new(bus, pattern), __func__, timeout_ms);
 }

@@ -139,7 +139,7 @@ int evbus_durable_delete_async(evbus *bus, const char *name, evbus_done_fn fn, v
 
 int evbus_durable_delete(evbus *bus, const char *name, int timeout_ms)
 {
-    return evb_admin_wait(deletion_new(bus, __func__, &durable, name), __func__, timeout_ms, NULL);
+    return evb_admin_wait(deletion_new(bus, __func__, &durable, name), __func__, timeout_ms);
 }
 
 int evbus_leader_delete_async(evbus *bus, const char *name, evbus_done_fn fn, void *user)
@@ -149,5 +149,5 @@ int evbus_leader_delete_async(evbus *bus, const char *name, evbus_done_fn fn, vo
 
 int evbus_leader_delete(evbus *bus, const char *name, int timeout_ms)
 {
-    return evb_admin_wait(deletion_new(bus, __func__, &leader, name), __func__, timeout_ms, NULL);
+    return evb_admin_wait(deletion_new(bus, __func__, &leader, name), __func__, timeout_ms);
 }

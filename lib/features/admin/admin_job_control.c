@@ -142,7 +142,7 @@ int evbus_job_run_async(evbus *bus, const char *ref, evbus_done_fn fn, void *use
 
 int evbus_job_run(evbus *bus, const char *ref, int timeout_ms)
 {
-    return evb_admin_wait(control_new(bus, ref, __func__, true), __func__, timeout_ms, NULL);
+    return evb_admin_wait(control_new(bus, ref, __func__, true), __func__, timeout_ms);
 }
 
 int evbus_job_remove_async(evbus *bus, const char *ref, evbus_done_fn fn, void *user)
@@ -152,5 +152,5 @@ int evbus_job_remove_async(evbus *bus, const char *ref, evbus_done_fn fn, void *
 
 int evbus_job_remove(evbus *bus, const char *ref, int timeout_ms)
 {
-    return evb_admin_wait(control_new(bus, ref, __func__, false), __func__, timeout_ms, NULL);
+    return evb_admin_wait(control_new(bus, ref, __func__, false), __func__, timeout_ms);
 }

@@ -643,7 +643,5 @@ int evbus_jobs_json_async(evbus *bus, const char *query, evbus_text_fn fn, void 
 
 char *evbus_jobs_json(evbus *bus, const char *query, int timeout_ms)
 {
-    char *text = NULL;
-    evb_admin_wait(jobs_new(bus, query), __func__, timeout_ms, &text);
-    return text;
+    return evb_admin_wait_text(jobs_new(bus, query), __func__, timeout_ms);
 }

@@ -129,7 +129,7 @@ int evbus_durable_skip_async(evbus *bus, const char *name, const char *id, int t
 
 int evbus_durable_skip(evbus *bus, const char *name, const char *id, int timeout_ms)
 {
-    int rc = evb_admin_wait(skip_new(bus, name, id, timeout_ms), __func__, timeout_ms, NULL);
+    int rc = evb_admin_wait(skip_new(bus, name, id, timeout_ms), __func__, timeout_ms);
     bool is_unconfirmed =
         rc == EVBUS_ETIMEDOUT && timeout_ms != 0 && atomic_load(&bus->mode) != EVBUS_MODE_DEGRADED;
     return is_unconfirmed ? fail_unconfirmed(name) : rc;

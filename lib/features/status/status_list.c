@@ -420,12 +420,9 @@ int evbus_services_json_async(evbus *bus, int wait_ms, evbus_text_fn fn, void *u
 
 char *evbus_services_json(evbus *bus, int wait_ms)
 {
-    char *text = NULL;
     struct listing *call = listing_new(bus, wait_ms);
     if (!call)
         return NULL;
     int64_t timeout_ms = call->wait_ms + BUSY_LOOP_MS;
-    evb_admin_wait(&call->admin, "evbus_services_json", timeout_ms > INT_MAX ? -1 : (int)timeout_ms,
-                   &text);
-    return text;
+    return evb_admin_wait_text(&call->admin, __func__, timeout_ms > INT_MAX ? -1 : (int)timeout_ms);
 }
