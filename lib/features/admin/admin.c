@@ -55,9 +55,10 @@ static void fini(struct evb_op *op)
     atomic_fetch_sub(&admins_of(op->bus)->count, 1);
 }
 
-void evb_admin_free(struct evb_admin *call)
+void *evb_admin_reject(struct evb_admin *call)
 {
     evb_op_free(&call->op);
+    return NULL;
 }
 
 void evb_admin_end(struct evb_admin *call, int result)
@@ -209,7 +210,8 @@ const struct evb_feature evb_feature_admin = {.state = sizeof(struct admins),
 
 /* ---- any thread ---- */
 
-void *evb_admin_new(struct evbus *bus, size_t size)
+void *evb_admin_new(struct evbus *bus, size_t size, bool (*ask)(struct evb_admin *call),
+                    void (*take)(struct evb_admin *call, const struct evb_reply *reply))
 {
     static const struct evb_op_type type = {start, notify, discard, fini};
     if (evb_bus_check(bus, false) != 0)
@@ -224,14 +226,15 @@ void *evb_admin_new(struct evbus *bus, size_t size)
     call->op.needs_redis = true;
     call->op.writes = &call->writes;
     call->writes.resume = resume;
+    call->ask = ask;
+    call->take = take;
     call->part = bus->partition;
     if (atomic_fetch_add(&admins_of(bus)->count, 1) < CALLS_MOST)
         return call;
     evb_fail(EVBUS_EFULL,
              "%d calls of this bus already wait for Redis: retry when some have finished",
              CALLS_MOST);
-    evb_admin_free(call);
-    return NULL;
+    return evb_admin_reject(call);
 }
 
 int64_t evb_admin_silence_ms(const struct evb_admin *call)
@@ -246,7 +249,7 @@ static int post(struct evb_admin *call, const char *name, evbus_done_fn done, ev
 {
     if (!done && !show) {
         if (call)
-            evb_admin_free(call);
+            evb_admin_reject(call);
         return evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", name);
     }
     if (!call)
@@ -273,7 +276,7 @@ static int run(struct evb_admin *call, const char *name, int timeout_ms, struct 
         return evbus_last_code();
     int rc = evb_op_check_timeout(call->op.bus, name, timeout_ms);
     if (rc != 0) {
-        evb_admin_free(call);
+        evb_admin_reject(call);
         return rc;
     }
     rc = evb_op_run(&call->op, caller, timeout_ms);

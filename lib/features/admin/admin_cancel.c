@@ -88,7 +88,7 @@ struct evb_admin *evb_cancel_new(struct evbus *bus, const char *type, const char
     }
     if (evb_type_check(type, strlen(type)) != 0)
         return NULL;
-    struct cancel *call = evb_admin_new(bus, sizeof *call);
+    struct cancel *call = evb_admin_new(bus, sizeof *call, ask_cancel, take_cancelled);
     if (!call)
         return NULL;
     memcpy(call->id, id, strlen(id) + 1);
@@ -97,16 +97,13 @@ struct evb_admin *evb_cancel_new(struct evbus *bus, const char *type, const char
     call->replicas.fn = on_replicas;
     call->base.fini = cancel_fini;
     call->base.part = evb_partition_of(bus->partition, type, strlen(type));
-    call->base.ask = ask_cancel;
-    call->base.take = take_cancelled;
     call->base.what = "a scheduled event cannot be cancelled";
     call->base.rights = "+hget +hdel +zadd +zremrangebyscore";
     struct evb_partition *part = call->base.part;
     evb_buf_printf(&call->channel, "%s%s", part->prefix, type);
     if (call->channel.failed) {
-        evb_admin_free(&call->base);
         evb_fail_memory();
-        return NULL;
+        return evb_admin_reject(&call->base);
     }
     evb_own_writes_init_cancel(&call->base.writes, part, &call->order, call->channel.data,
                                call->id);

@@ -118,16 +118,12 @@ static int check(const char *function, const char *type, const char *group, int6
 static struct evb_admin *control_new(evbus *bus, enum command command, const char *function,
                                      const char *type, const char *group, int64_t limit)
 {
-    struct control *call = evb_admin_new(bus, sizeof *call);
+    struct control *call = evb_admin_new(bus, sizeof *call, ask, take);
     if (!call)
         return NULL;
-    if (check(function, type, group, limit) != 0) {
-        evb_admin_free(&call->base);
-        return NULL;
-    }
+    if (check(function, type, group, limit) != 0)
+        return evb_admin_reject(&call->base);
     call->command = command;
-    call->base.ask = ask;
-    call->base.take = take;
     call->base.what = commands[call->command].what;
     call->base.rights = commands[call->command].permissions;
     call->base.part = evb_partition_of(bus->partition, type, strlen(type));

@@ -208,7 +208,7 @@ static int prepare(struct settle *call, const evbus_event *letter, const char *n
 /* NULL: an error. */
 static struct settle *settle_alloc(struct evbus *bus)
 {
-    struct settle *call = evb_admin_new(bus, sizeof *call);
+    struct settle *call = evb_admin_new(bus, sizeof *call, ask, take);
     if (!call)
         return NULL;
     call->base.fini = fini;
@@ -226,8 +226,7 @@ static struct evb_admin *settle_new(struct evbus *bus, const evbus_event *letter
         return NULL;
     if (prepare(call, letter, name, back) == 0)
         return &call->base;
-    evb_admin_free(&call->base);
-    return NULL;
+    return evb_admin_reject(&call->base);
 }
 
 /* ---- finding the letter first ---- */

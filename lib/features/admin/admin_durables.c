@@ -478,16 +478,14 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
 /* NULL: an error. */
 static struct evb_admin *durables_new(evbus *bus, enum mode mode)
 {
-    struct durables *all = evb_admin_new(bus, sizeof *all);
+    struct durables *all = evb_admin_new(bus, sizeof *all, ask, take);
     if (!all)
         return NULL;
     memcpy(all->cursor, "0", 2);
     all->mode = mode;
     all->stage = mode == QUICK ? INDEX : KEYS;
     all->base.fini = fini;
-    all->base.ask = ask;
     all->base.has_more = has_more;
-    all->base.take = take;
     all->base.what = "durable subscriptions and leaders cannot be listed";
     all->base.rights = "+scan +time +hscan +pttl +hmget +xrange";
     return &all->base;

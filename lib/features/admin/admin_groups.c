@@ -283,13 +283,11 @@ static bool has_more(struct evb_admin *base)
 /* NULL: an error. */
 static struct evb_admin *groups_new(struct evbus *bus, const char *pattern)
 {
-    struct groups *all = evb_admin_new(bus, sizeof *all);
+    struct groups *all = evb_admin_new(bus, sizeof *all, ask, take);
     if (!all)
         return NULL;
     all->base.fini = fini;
-    all->base.ask = ask;
     all->base.has_more = has_more;
-    all->base.take = take;
     all->base.what = "groups cannot be listed";
     all->base.rights = "+hscan +hget +xlen +xrange +xrevrange +xpending +xinfo|consumers";
     all->last = bus->partition + bus->partition->count - 1;
@@ -297,10 +295,8 @@ static struct evb_admin *groups_new(struct evbus *bus, const char *pattern)
     int rc = pattern ? evb_pattern_check(pattern, strlen(pattern)) : 0;
     if (rc >= 0 && pattern && !(all->pattern = evb_strdup(pattern)))
         rc = evb_fail_memory();
-    if (rc < 0) {
-        evb_admin_free(&all->base);
-        return NULL;
-    }
+    if (rc < 0)
+        return evb_admin_reject(&all->base);
     struct evb_partition *part =
         pattern ? evb_partition_of_pattern(bus->partition, pattern, strlen(pattern)) : NULL;
     if (part)

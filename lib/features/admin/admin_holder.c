@@ -113,19 +113,16 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
 static struct evb_admin *deletion_new(evbus *bus, const char *function, const struct kind *kind,
                                       const char *name)
 {
-    struct deletion *call = evb_admin_new(bus, sizeof *call);
+    struct deletion *call = evb_admin_new(bus, sizeof *call, ask, take);
     if (!call)
         return NULL;
     if (!name || !*name || strlen(name) > EVB_HOLDER_NAME_MOST) {
-        evb_admin_free(&call->base);
         evb_fail(EVBUS_EINVAL, "%s: the name of a %s has 1 to %d bytes", function, kind->noun,
                  EVB_HOLDER_NAME_MOST);
-        return NULL;
+        return evb_admin_reject(&call->base);
     }
     snprintf(call->name, sizeof call->name, "%s", name);
     call->checked = bus->partition->count == 1;
-    call->base.ask = ask;
-    call->base.take = take;
     call->base.what = kind->what;
     call->base.rights = kind->rights;
     call->kind = kind;

@@ -106,12 +106,12 @@ static void take_scheduled(struct evb_admin *base, const struct evb_reply *reply
 /* Takes what `ref` owns, unless it fails. NULL: an error. */
 static struct evb_admin *script_call_new(evbus *bus, struct evb_job_ref *ref, bool runs)
 {
-    struct job_control *call = evb_admin_new(bus, sizeof *call);
+    struct job_control *call =
+        evb_admin_new(bus, sizeof *call, ref->group ? ask_group : ask_scheduled,
+                      ref->group ? take_group : take_scheduled);
     if (!call)
         return NULL;
     call->base.fini = fini;
-    call->base.ask = ref->group ? ask_group : ask_scheduled;
-    call->base.take = ref->group ? take_group : take_scheduled;
     call->base.what = runs ? "the job cannot be run" : "the job cannot be removed";
     call->base.rights = ref->group ? "+zadd +zrange +zremrangebyscore, a group member's permissions"
                                    : "+time +hget +hset +zadd +zremrangebyscore";

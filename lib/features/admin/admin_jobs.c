@@ -598,12 +598,10 @@ static int start(struct jobs *all, const char *cursor)
 /* NULL: an error. */
 static struct evb_admin *jobs_new(struct evbus *bus, const char *text)
 {
-    struct jobs *all = evb_admin_new(bus, sizeof *all);
+    struct jobs *all = evb_admin_new(bus, sizeof *all, ask, take);
     if (!all)
         return NULL;
     all->base.fini = fini;
-    all->base.ask = ask;
-    all->base.take = take;
     all->base.what = "jobs cannot be listed";
     all->base.rights = "+time +hscan +hget +xlen +xrange +xrevrange +xpending +xinfo|groups +zcard "
                        "+zrange +zscore";
@@ -626,10 +624,8 @@ static struct evb_admin *jobs_new(struct evbus *bus, const char *text)
     if (rc == 0)
         rc = start(all, cursor);
     evb_free(cursor);
-    if (rc != 0) {
-        evb_admin_free(&all->base);
-        return NULL;
-    }
+    if (rc != 0)
+        return evb_admin_reject(&all->base);
     evb_query_hints(&all->query, &all->hints);
     evb_json_begin(&all->out, NULL, '{');
     evb_json_begin(&all->out, "jobs", '[');

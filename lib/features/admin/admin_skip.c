@@ -102,12 +102,10 @@ static bool copy_text(char *to, size_t room, const char *text)
 /* Any thread. NULL: an error. */
 static struct evb_admin *skip_new(evbus *bus, const char *name, const char *id, int timeout_ms)
 {
-    struct skip *call = evb_admin_new(bus, sizeof *call);
+    struct skip *call = evb_admin_new(bus, sizeof *call, ask, take);
     if (!call)
         return NULL;
     call->deadline_ms = evb_deadline_ms(timeout_ms);
-    call->base.ask = ask;
-    call->base.take = take;
     call->base.fini = fini;
     call->base.what = "the event cannot be skipped";
     call->base.rights = "+time +hmget +hset +hdel";
@@ -117,8 +115,7 @@ static struct evb_admin *skip_new(evbus *bus, const char *name, const char *id, 
                  EVB_HOLDER_NAME_MOST, EVB_TEXT_MAX);
     else if (evb_timer_init(&call->timer, &bus->loop, on_timer, call) == 0)
         return &call->base;
-    evb_admin_free(&call->base);
-    return NULL;
+    return evb_admin_reject(&call->base);
 }
 
 int evbus_durable_skip_async(evbus *bus, const char *name, const char *id, int timeout_ms,

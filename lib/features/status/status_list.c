@@ -396,15 +396,13 @@ void evb_status_fail_calls(struct evbus *bus)
 
 static struct listing *listing_new(struct evbus *bus, int wait_ms)
 {
-    struct listing *call = evb_admin_new(bus, sizeof *call);
+    struct listing *call = evb_admin_new(bus, sizeof *call, ask, NULL);
     if (!call)
         return NULL;
     if (wait_ms == 0) {
-        evb_admin_free(&call->admin);
         evb_fail(EVBUS_ETIMEDOUT, "services cannot answer within 0 ms: pass a longer wait_ms");
-        return NULL;
+        return evb_admin_reject(&call->admin);
     }
-    call->admin.ask = ask;
     call->admin.fini = fini;
     call->admin.what = "services cannot be listed";
     call->wait_ms = wait_ms > 0 ? wait_ms : evb_config_number(bus->config, EVB_CFG_REQUEST_TIMEOUT);
