@@ -139,6 +139,11 @@ const char *evb_admin_type_of(const struct evb_admin *call, const char *channel)
                                                                                 : NULL;
 }
 
+int evb_admin_malformed(const char *subject)
+{
+    return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about %s", subject);
+}
+
 static int closed(void)
 {
     return evb_fail(EVBUS_ECLOSED, "the bus was closed before Redis answered");

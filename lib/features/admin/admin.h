@@ -57,6 +57,7 @@ void evb_admin_reply(const struct evb_reply *reply, void *call); /* an evb_ask_f
 bool evb_admin_is_given_up(const struct evb_admin *call);        /* its caller has timed out */
 /* The type of a channel of call->part. NULL: the channel has another prefix. */
 const char *evb_admin_type_of(const struct evb_admin *call, const char *channel);
+int evb_admin_malformed(const char *subject); /* fails with EVBUS_EPARSE for a reply about it */
 /* Runs ask() in call->part if no reply is pending, and then while has_more() is true. */
 void evb_admin_go(struct evb_admin *call);
 /* Report the result and free the call. The buffer is emptied. */

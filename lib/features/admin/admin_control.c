@@ -87,8 +87,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
 {
     struct control *call = control_of(base);
     if (!is_reply(call, reply)) {
-        evb_admin_end(base,
-                      evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a group"));
+        evb_admin_end(base, evb_admin_malformed("a group"));
         return;
     }
     call->result += reply->item[0]->integer;

@@ -121,7 +121,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
         rc = evb_fail(EVBUS_ENOENT, "the event was too large for its dead letter, and Redis no "
                                     "longer has it: publish it again");
     else if (result != 0 && result != 1)
-        rc = evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a dead letter");
+        rc = evb_admin_malformed("a dead letter");
     evb_admin_end(base, rc);
 }
 

@@ -86,11 +86,6 @@ static struct row *add_row(struct durables *all, const char *key, const char *ki
     return row;
 }
 
-static int malformed(void)
-{
-    return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about durable subscriptions");
-}
-
 /* Returns whether the reply has this shape, which begins with a cursor, and if so saves the
  * cursor. */
 static bool take_cursor(struct durables *all, const struct evb_reply *reply, const char *shape)
@@ -176,7 +171,7 @@ static void end_scan(struct durables *all)
 static int take_keys(struct durables *all, const struct evb_reply *reply)
 {
     if (!take_cursor(all, reply, "[$[*$]]"))
-        return malformed();
+        return evb_admin_malformed("durable subscriptions");
     for (size_t i = 0; i < reply->item[1]->count; i++) {
         const char *key = reply->item[1]->item[i]->text;
         if (all->mode == BACKGROUND)
@@ -202,7 +197,7 @@ static int take_index(struct durables *all, const struct evb_reply *reply)
 {
     const struct evb_buf *keys = &evb_admin_scan_of(&all->base)->keys;
     if (!take_cursor(all, reply, "[$[*$$]]"))
-        return malformed();
+        return evb_admin_malformed("durable subscriptions");
     for (size_t i = 0; i < reply->item[1]->count; i += 2) {
         const char *field = reply->item[1]->item[i]->text;
         if (strncmp(field, INDEX_MARK, strlen(INDEX_MARK)) == 0 &&
@@ -287,11 +282,11 @@ static int take_lag(struct durables *all, const struct evb_reply *reply)
     struct evb_position last, first;
     if (!evb_stream_is_page(reply) ||
         !evb_position_read(reply->item[2]->text, reply->item[2]->length, &last))
-        return malformed();
+        return evb_admin_malformed("durable subscriptions");
     const struct evb_reply *entry =
         reply->count > EVB_PAGE_HEAD ? reply->item[EVB_PAGE_HEAD] : NULL;
     if (entry && !evb_position_read(entry->text, entry->length, &first))
-        return malformed();
+        return evb_admin_malformed("durable subscriptions");
     row->trimmed = is_trimmed(row, reply->item[1]->text, entry ? first.n : last.n + 1);
     if (!entry)
         return 0;
@@ -345,7 +340,7 @@ static void take_type(struct durables *all, const struct evb_reply *channel,
 static int take_types(struct durables *all, const struct evb_reply *reply)
 {
     if (!take_cursor(all, reply, "[$*[*$$]]"))
-        return malformed();
+        return evb_admin_malformed("durable subscriptions");
     for (size_t i = 1; i < reply->count; i++)
         for (size_t j = 0; j < reply->item[i]->count; j += 2)
             take_type(all, reply->item[i]->item[j], reply->item[i]->item[j + 1]);

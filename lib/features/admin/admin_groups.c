@@ -250,7 +250,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
         return;
     }
     if (!evb_reply_fits(reply, stages[all->stage].shape)) {
-        evb_admin_end(base, evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about groups"));
+        evb_admin_end(base, evb_admin_malformed("groups"));
         return;
     }
     if (!stages[all->stage].take(all, reply)) {

@@ -35,7 +35,7 @@ int evb_holder_read(const struct evb_reply *reply, struct evb_holder *out)
     if (evb_reply_fits(reply, "[]"))
         return 0;
     if (!evb_reply_fits(reply, "[::$:[$$]*[$$]]"))
-        return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a lease");
+        return evb_admin_malformed("a lease");
     out->now_ms = reply->item[NOW]->integer;
     out->idle_ms = reply->item[IDLE]->integer;
     /* The owner of a durable subscription is "NODE-NUMBER". */

@@ -52,11 +52,6 @@ static bool ask_group(struct evb_admin *base)
     return evb_redis_run(redis, EVB_SCRIPT_JOB, &args, evb_admin_reply, base);
 }
 
-static int malformed(void)
-{
-    return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about a job");
-}
-
 static int result_of(const struct job_control *call, const struct evb_reply *reply)
 {
     const struct evb_job_ref *ref = &call->ref;
@@ -75,7 +70,7 @@ static int result_of(const struct job_control *call, const struct evb_reply *rep
                         call->runs ? ": if that member has died, another takes the job over"
                                    : ", and a handler cannot be interrupted: wait until the "
                                      "attempt ends, or stop the member");
-    return result == 0 || result == 1 ? (int)result : malformed();
+    return result == 0 || result == 1 ? (int)result : evb_admin_malformed("a job");
 }
 
 static void take_group(struct evb_admin *base, const struct evb_reply *reply)
@@ -98,7 +93,8 @@ static bool ask_scheduled(struct evb_admin *base)
 
 static void take_scheduled(struct evb_admin *base, const struct evb_reply *reply)
 {
-    evb_admin_end(base, evb_reply_fits(reply, ":") ? reply->integer == 1 : malformed());
+    evb_admin_end(base,
+                  evb_reply_fits(reply, ":") ? reply->integer == 1 : evb_admin_malformed("a job"));
 }
 
 /* ---- any thread ---- */

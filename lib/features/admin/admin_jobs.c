@@ -80,11 +80,6 @@ static void fini(struct evb_admin *base)
     evb_buf_fini(&all->out);
 }
 
-static int malformed(void)
-{
-    return evb_fail(EVBUS_EPARSE, "protocol error: malformed reply about jobs");
-}
-
 /* ---- the order of the stages ---- */
 
 static bool selects(const struct jobs *all, enum stage stage)
@@ -137,7 +132,7 @@ static int set_place(struct jobs *all, const char *text)
 {
     size_t length = strlen(text);
     if (length >= sizeof all->place || strspn(text, "0123456789abcdef-LPS") != length)
-        return malformed();
+        return evb_admin_malformed("jobs");
     memcpy(all->place, text, length + 1);
     return 0;
 }
@@ -247,7 +242,7 @@ static bool ask_sizes(struct jobs *all)
 static int take_sizes(struct jobs *all, const struct evb_reply *reply)
 {
     if (reply->integer < 0 || reply->integer > INT64_MAX / 2 - all->total)
-        return malformed();
+        return evb_admin_malformed("jobs");
     all->total += reply->integer;
     all->index += COUNTED_MOST;
     if (all->index < all->groups.count)
@@ -352,7 +347,7 @@ static int take_scheduled(struct jobs *all, const struct evb_reply *reply)
         return rc;
     }
     if (!evb_position_read(last->text, last->length, &at) || at.n == 0)
-        return malformed();
+        return evb_admin_malformed("jobs");
     evb_position_write((struct evb_position){at.ms, at.n - 1}, all->place);
     return 0;
 }
@@ -383,7 +378,7 @@ static int take_group(struct jobs *all, const struct evb_reply *reply)
         struct evb_reply *const *item = reply->item[i]->item;
         int64_t state;
         if (evb_value_read(EVB_VALUE_CHOICE, EVB_JOB_STATES, item[1]->text, &state) != 0)
-            return malformed();
+            return evb_admin_malformed("jobs");
         struct evb_job_row row = {.state = (enum evb_job_state)state,
                                   .group = group->name,
                                   .group_type = group->type,
@@ -506,7 +501,7 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
     struct jobs *all = jobs_of(base);
     bool has_read = all->stage >= SCHEDULED; /* each page must make progress */
     int rc = evb_reply_fits(reply, stages[all->stage].shape) ? stages[all->stage].take(all, reply)
-                                                             : malformed();
+                                                             : evb_admin_malformed("jobs");
     if (rc != 0 || evb_admin_is_given_up(base)) {
         evb_admin_end(base, rc != 0 ? rc : EVBUS_ETIMEDOUT);
         return;
