@@ -122,12 +122,6 @@ static void end(struct groups *all)
 
 /* ---- stages ---- */
 
-static void enter(struct groups *all, enum stage stage)
-{
-    all->stage = stage;
-    all->cursor[0] = '\0';
-}
-
 static bool take_record(struct evb_admin *base, const struct evb_group_record *record)
 {
     struct row *row;
@@ -155,7 +149,7 @@ static bool take_registry(struct groups *all, const struct evb_reply *reply)
     if (!evb_group_scan_take(&all->registry, &all->base, reply, take_record))
         return false;
     if (!all->registry.cursor[0])
-        enter(all, GROUPS);
+        all->stage = GROUPS;
     return true;
 }
 
@@ -224,12 +218,11 @@ static bool take_letters(struct groups *all, const struct evb_reply *reply)
             row->dead_dropped += item[3]->integer;
         }
     }
-    if (reply->item[0]->length) {
-        snprintf(all->cursor, sizeof all->cursor, "%s", reply->item[0]->text);
+    snprintf(all->cursor, sizeof all->cursor, "%s", reply->item[0]->text);
+    if (reply->item[0]->length)
         return true;
-    }
     all->looked = all->rows.count; /* groups with nothing but dead letters */
-    enter(all, REGISTRY);
+    all->stage = REGISTRY;
     all->base.part++;
     return true;
 }
@@ -245,20 +238,19 @@ static const struct {
 static void take(struct evb_admin *base, const struct evb_reply *reply)
 {
     struct groups *all = groups_of(base);
-    if (evb_admin_is_given_up(base)) {
-        evb_admin_end(base, EVBUS_ETIMEDOUT);
-        return;
-    }
-    if (!evb_reply_fits(reply, stages[all->stage].shape)) {
-        evb_admin_end(base, evb_admin_malformed("groups"));
-        return;
-    }
-    if (!stages[all->stage].take(all, reply)) {
-        evb_admin_end(base, evb_fail_memory());
+    int rc = 0;
+    if (evb_admin_is_given_up(base))
+        rc = EVBUS_ETIMEDOUT;
+    else if (!evb_reply_fits(reply, stages[all->stage].shape))
+        rc = evb_admin_malformed("groups");
+    else if (!stages[all->stage].take(all, reply))
+        rc = evb_fail_memory();
+    if (rc != 0) {
+        evb_admin_end(base, rc);
         return;
     }
     if (all->stage == GROUPS && all->looked == all->rows.count)
-        enter(all, LETTERS);
+        all->stage = LETTERS;
     if (base->part > all->last) {
         base->part = all->last;
         end(all);
@@ -291,7 +283,6 @@ static struct evb_admin *groups_new(struct evbus *bus, const char *pattern)
     all->base.what = "groups cannot be listed";
     all->base.rights = "+hscan +hget +xlen +xrange +xrevrange +xpending +xinfo|consumers";
     all->last = bus->partition + bus->partition->count - 1;
-    enter(all, REGISTRY);
     int rc = pattern ? evb_pattern_check(pattern, strlen(pattern)) : 0;
     if (rc >= 0 && pattern && !(all->pattern = evb_strdup(pattern)))
         rc = evb_fail_memory();
