@@ -34,7 +34,7 @@ void evb_json_text(struct evb_buf *out, const char *name, const char *text)
 
 void evb_json_text_or_null(struct evb_buf *out, const char *name, const char *text)
 {
-    evb_json_text(out, name, text[0] ? text : NULL);
+    evb_json_text(out, name, text && text[0] ? text : NULL);
 }
 
 void evb_json_integer(struct evb_buf *out, const char *name, int64_t number)

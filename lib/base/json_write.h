@@ -10,7 +10,8 @@
 /* `bracket` is '{' or '['. The caller ends it with evb_buf_char(). */
 void evb_json_begin(struct evb_buf *out, const char *name, char bracket);
 void evb_json_text(struct evb_buf *out, const char *name, const char *text); /* NULL: null */
-void evb_json_text_or_null(struct evb_buf *out, const char *name, const char *text); /* "": null */
+/* NULL or "": null */
+void evb_json_text_or_null(struct evb_buf *out, const char *name, const char *text);
 void evb_json_bytes(struct evb_buf *out, const char *name, const char *text, size_t length);
 void evb_json_integer(struct evb_buf *out, const char *name, int64_t number);
 void evb_json_bool(struct evb_buf *out, const char *name, bool value);

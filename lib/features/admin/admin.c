@@ -245,8 +245,7 @@ void *evb_admin_new(struct evbus *bus, size_t size, bool (*ask)(struct evb_admin
 int64_t evb_admin_silence_ms(const struct evb_admin *call)
 {
     int64_t reclaim_ms = evb_config_number(call->op.bus->config, EVB_CFG_GROUP_RECLAIM);
-    int64_t beats_ms = 3 * evb_redis_settings(&call->part->redis)->ping_interval_ms;
-    return reclaim_ms > beats_ms ? reclaim_ms : beats_ms;
+    return evb_max(reclaim_ms, 3 * evb_redis_settings(&call->part->redis)->ping_interval_ms);
 }
 
 static int post(struct evb_admin *call, const char *name, evbus_done_fn done, evbus_text_fn show,

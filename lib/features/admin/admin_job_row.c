@@ -14,14 +14,9 @@
 
 enum { LINE_PLACE = 32 }; /* digits: the ordering key and the event's number (line.lua) */
 
-static bool is_given(const char *text)
-{
-    return text && *text;
-}
-
 static void put_option(struct evb_buf *out, const char *name, const char *value)
 {
-    if (!is_given(value))
+    if (!value || !*value)
         return;
     char *quoted = evbus_quote(value);
     evb_buf_printf(out, " %s=%s", name, quoted ? quoted : "");
@@ -46,16 +41,11 @@ static void put_ref(struct evb_buf *out, const struct evb_job_row *row)
     evb_buf_fini(&ref);
 }
 
-static void put_text(struct evb_buf *out, const char *name, const char *text)
-{
-    evb_json_text(out, name, is_given(text) ? text : NULL);
-}
-
 /* As a string, so that parsing a page neither rounds the data's numbers nor fails on them. */
 static void put_envelope(struct evb_buf *out, const evbus_event *event)
 {
     char *envelope = evbus_event_to_json(event);
-    put_text(out, "envelope", envelope);
+    evb_json_text_or_null(out, "envelope", envelope);
     out->failed |= !envelope && evbus_last_code() == EVBUS_ENOMEM;
     evb_free(envelope);
 }
@@ -150,18 +140,18 @@ void evb_job_row_write(struct evb_buf *out, const struct evb_job_row *row, int64
     evb_json_text(out, "id", row->id ? row->id : "");
     evb_json_text(out, "type", row->type);
     evb_json_text(out, "state", evb_job_state_name(row->state));
-    put_text(out, "group", row->group);
-    put_text(out, "group_type", row->group_type);
-    put_text(out, "time", row->time);
+    evb_json_text_or_null(out, "group", row->group);
+    evb_json_text_or_null(out, "group_type", row->group_type);
+    evb_json_text_or_null(out, "time", row->time);
     put_span(out, "age_ms", published_ms(row), now_ms);
     evb_json_integer(out, "attempts", row->attempts);
-    put_text(out, "holder", row->holder);
-    put_text(out, "reason", row->reason);
+    evb_json_text_or_null(out, "holder", row->holder);
+    evb_json_text_or_null(out, "reason", row->reason);
     evb_json_raw(out, "next_at_ms", row->due_ms ? EVB_NUMBER(row->due_ms) : "null");
     put_span(out, "next_in_ms", now_ms, row->due_ms);
     evb_json_bool(out, "blocked", row->state == EVB_JOB_WAITING && !strchr(row->place, '-'));
     put_ref(out, row);
-    put_text(out, "correlation", row->correlation);
+    evb_json_text_or_null(out, "correlation", row->correlation);
     if (row->whole)
         put_envelope(out, row->whole);
     evb_buf_char(out, '}');

@@ -50,8 +50,7 @@ static void answer_round(void *user)
         return;
     struct evb_buf reply = {0};
     int64_t began_ms = evb_clock_mono_ms();
-    size_t count =
-        status->requester_count < ROUND_REPLIES ? status->requester_count : ROUND_REPLIES;
+    size_t count = (size_t)evb_min((int64_t)status->requester_count, ROUND_REPLIES);
     evb_buf_text(&reply, EVB_STATUS_REPLY);
     evb_status_report(status->bus, &reply);
     for (size_t i = 0; i < count && !reply.failed; i++)

@@ -101,11 +101,10 @@ static void add_report(struct listing *call, const struct evb_buf *report)
     if (!service || service->report)
         return;
     if (call->bytes + report->length > REPORTS_BYTES ||
-        !(service->report = evb_alloc(report->length + 1))) {
+        !(service->report = evb_strndup(report->data, report->length))) {
         note_limit(call);
         return;
     }
-    memcpy(service->report, report->data, report->length + 1);
     service->name.ptr = evb_json_find(service->report, report->length, "name", &length);
     service->name.length = (uint32_t)length;
     const char *role = evb_json_find(report->data, report->length, "role", &length);

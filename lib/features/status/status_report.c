@@ -203,8 +203,7 @@ static int64_t wait_ms(evbus_sub *sub)
         oldest = oldest_in(&sub->backlog->fifo);
     struct stamp stamp = stamp_of(sub->keeper, oldest);
     pthread_mutex_unlock(lock);
-    int64_t ms = age_ms(stamp), most_ms = evb_clock_mono_ms() - sub->created_ms;
-    return ms < most_ms ? ms : most_ms;
+    return evb_min(age_ms(stamp), evb_clock_mono_ms() - sub->created_ms);
 }
 
 /* The backlog includes that of its queue and of its group, which other subscriptions may share. */
