@@ -150,8 +150,9 @@ static int64_t away_since(const struct evb_poll *poll)
 }
 
 /* One that finds the handler busy is left out. */
-static void tick(struct evb_poll *poll)
+static void on_timer(void *user)
 {
+    struct evb_poll *poll = user;
     if (is_over(poll)) {
         let_go(poll);
     } else if (poll->owed) {
@@ -165,25 +166,16 @@ static void tick(struct evb_poll *poll)
     }
 }
 
-static void on_timer(void *user)
-{
-    tick(user);
-}
-
 /* ---- what happens to the link and to the lead ---- */
-
-static void go_away(struct evb_poll *poll)
-{
-    poll->away = true;
-    plan_next(poll);
-}
 
 static void on_link_down(struct evb_partition *part)
 {
     EVB_LIST_EACH(polls_of(part->bus), node) {
         struct evb_poll *poll = evb_container(node, struct evb_poll, node);
-        if (!poll->away && is_about(poll, part))
-            go_away(poll);
+        if (!poll->away && is_about(poll, part)) {
+            poll->away = true;
+            plan_next(poll);
+        }
     }
 }
 
@@ -276,10 +268,8 @@ static void begin_job(struct evb_job *job)
     }
     evb_list_push(polls_of(bus), &poll->node);
     poll->polled_us = evb_clock_us();
-    if (is_ready(poll))
-        plan_next(poll);
-    else
-        go_away(poll);
+    poll->away = !is_ready(poll);
+    plan_next(poll);
 }
 
 static void start(evbus_sub *sub)
