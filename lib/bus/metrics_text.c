@@ -458,33 +458,6 @@ static bool is_name(const char *text, size_t length)
            !strchr("0123456789", text[0]);
 }
 
-/* "name=metric+metric name=histogram": calls `each` for every name. 0, or the bad word's length. */
-static int read_names(const char *text, const char **bad,
-                      void (*each)(struct writer *writer, const char *name, const char *metrics),
-                      struct writer *writer)
-{
-    char name[NAME_MOST], metrics[NAME_MOST * 2];
-    for (text += strspn(text, " ,"); *text; text += strspn(text, " ,")) {
-        size_t length = strcspn(text, " ,"), equals = strcspn(text, "= ,");
-        double none = 0;
-        *bad = text;
-        if (equals + 1 >= length || length >= sizeof metrics || !is_name(text, equals))
-            return (int)length;
-        bool one = is_histogram(text + equals + 1, length - equals - 1);
-        for (size_t at = equals + 1, end; at <= length && !one; at = end + 1) {
-            end = at + strcspn(text + at, "+ ,");
-            if (!add_metric(NULL, text + at, end - at, &none))
-                return (int)length;
-        }
-        snprintf(name, sizeof name, "%.*s", (int)equals, text);
-        snprintf(metrics, sizeof metrics, "%.*s", (int)(length - equals - 1), text + equals + 1);
-        if (each)
-            each(writer, name, metrics);
-        text += length;
-    }
-    return 0;
-}
-
 /* Removes the metric with this name, if it has been written. */
 static void remove_metric(struct evb_buf *out, const char *name)
 {
@@ -524,6 +497,31 @@ static void write_other(struct writer *writer, const char *name, const char *met
     }
 }
 
+/* "name=metric+metric name=histogram": `writer`, if any, gets each. 0, or the bad word's length. */
+static int read_names(const char *text, const char **bad, struct writer *writer)
+{
+    char name[NAME_MOST], metrics[NAME_MOST * 2];
+    for (text += strspn(text, " ,"); *text; text += strspn(text, " ,")) {
+        size_t length = strcspn(text, " ,"), equals = strcspn(text, "= ,");
+        double none = 0;
+        *bad = text;
+        if (equals + 1 >= length || length >= sizeof metrics || !is_name(text, equals))
+            return (int)length;
+        bool one = is_histogram(text + equals + 1, length - equals - 1);
+        for (size_t at = equals + 1, end; at <= length && !one; at = end + 1) {
+            end = at + strcspn(text + at, "+ ,");
+            if (!add_metric(NULL, text + at, end - at, &none))
+                return (int)length;
+        }
+        snprintf(name, sizeof name, "%.*s", (int)equals, text);
+        snprintf(metrics, sizeof metrics, "%.*s", (int)(length - equals - 1), text + equals + 1);
+        if (writer)
+            write_other(writer, name, metrics);
+        text += length;
+    }
+    return 0;
+}
+
 int evb_metrics_check(const evbus_config *config)
 {
     const char *prefix = evb_config_text(config, EVB_CFG_METRICS_PREFIX), *bad = NULL;
@@ -532,7 +530,7 @@ int evb_metrics_check(const evbus_config *config)
                         "metrics.prefix: \"%s\" cannot begin the name of a metric: use letters, "
                         "digits and _",
                         prefix);
-    int length = read_names(evb_config_text(config, EVB_CFG_METRICS_NAMES), &bad, NULL, NULL);
+    int length = read_names(evb_config_text(config, EVB_CFG_METRICS_NAMES), &bad, NULL);
     if (length == 0)
         return 0;
     return evb_fail(EVBUS_EINVAL,
@@ -568,8 +566,7 @@ char *evbus_metrics_text_many(const evbus *const *buses, int count)
         write_each_labelled(&writer, feature->labelled);
     write_histograms(&writer, NULL, NULL);
     writer.prefix[0] = '\0'; /* aliases get no prefix */
-    read_names(evb_config_text(buses[0]->config, EVB_CFG_METRICS_NAMES), &bad, write_other,
-               &writer);
+    read_names(evb_config_text(buses[0]->config, EVB_CFG_METRICS_NAMES), &bad, &writer);
     char *text = evb_buf_take(&writer.out);
     if (!text)
         evb_fail_memory();

@@ -29,10 +29,8 @@ static int64_t gauge_failover_events(const struct evbus *bus)
 static int64_t gauge_failover_window(const struct evbus *bus)
 {
     int64_t held_ms = INT64_MAX;
-    EVB_PARTITIONS(bus, part) {
-        int64_t ms = atomic_load(&part->redis.outbox.window.held_ms);
-        held_ms = ms < held_ms ? ms : held_ms;
-    }
+    EVB_PARTITIONS(bus, part)
+        held_ms = evb_min(held_ms, atomic_load(&part->redis.outbox.window.held_ms));
     return held_ms;
 }
 
@@ -68,10 +66,8 @@ static int64_t gauge_lag_max(const struct evbus *bus)
 static int64_t gauge_rtt(const struct evbus *bus)
 {
     int64_t longest_us = -1;
-    EVB_PARTITIONS(bus, part) {
-        int64_t us = atomic_load(&part->redis.rtt_us);
-        longest_us = us > longest_us ? us : longest_us;
-    }
+    EVB_PARTITIONS(bus, part)
+        longest_us = evb_max(longest_us, atomic_load(&part->redis.rtt_us));
     return longest_us;
 }
 
@@ -94,11 +90,6 @@ static int64_t gauge_connected(const struct evbus *bus)
     return evb_bus_is_ready(bus);
 }
 
-static int64_t gauge_queued(const struct evbus *bus)
-{
-    return evb_bus_queued(bus);
-}
-
 static int64_t gauge_away(const struct evbus *bus)
 {
     int64_t since_ms = atomic_load(&bus->away_since_ms);
@@ -108,8 +99,7 @@ static int64_t gauge_away(const struct evbus *bus)
 static int64_t gauge_retry(const struct evbus *bus)
 {
     int64_t at_ms = atomic_load(&worst(bus)->redis.retry_at_ms);
-    int64_t left_ms = at_ms ? at_ms - evb_clock_mono_ms() : 0;
-    return left_ms > 0 ? left_ms : 0;
+    return at_ms ? evb_max(at_ms - evb_clock_mono_ms(), 0) : 0;
 }
 
 static int64_t gauge_events_limit(const struct evbus *bus)
@@ -142,7 +132,7 @@ static const struct evb_gauge core_gauges[] = {
     {"connected", gauge_connected},
     {"away_ms", gauge_away},
     {"retry_in_ms", gauge_retry},
-    {"queued", gauge_queued},
+    {"queued", evb_bus_queued},
     {"outbox_events", gauge_outbox_events},
     {"outbox_bytes", gauge_outbox_bytes},
     {"failover_events", gauge_failover_events},
