@@ -6,7 +6,7 @@
 #define EVB_ASCII_H
 #include <stdarg.h>
 #include <stdbool.h>
-#include <stddef.h>
+#include <string.h>
 
 static inline char evb_ascii_lower(char c)
 {
@@ -29,6 +29,12 @@ static inline int evb_ascii_hex(char c) /* the value of a hexadecimal digit, or 
         return c - '0';
     c = (char)(c | 0x20);
     return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
+
+static inline bool evb_ends_with(const char *text, const char *end)
+{
+    size_t length = strlen(text), part = strlen(end);
+    return length >= part && strcmp(text + length - part, end) == 0;
 }
 
 /* These ignore case. The second compares at most `length` bytes. */

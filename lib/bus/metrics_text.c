@@ -148,12 +148,6 @@ struct writer {
     char prefix[NAME_MOST]; /* with its underscore */
 };
 
-static bool ends_with(const char *text, const char *end)
-{
-    size_t length = strlen(text), more = strlen(end);
-    return length >= more && strcmp(text + length - more, end) == 0;
-}
-
 static void write_head(struct writer *writer, const char *metric, const char *type,
                        const char *help)
 {
@@ -213,9 +207,9 @@ static int64_t read_stat(const evbus *bus, const char *stat)
 
 static void write_value(struct evb_buf *out, const char *stat, int64_t value)
 {
-    if (ends_with(stat, "_us"))
+    if (evb_ends_with(stat, "_us"))
         evb_buf_printf(out, "%.6f\n", (double)value / 1e6);
-    else if (ends_with(stat, "_ms"))
+    else if (evb_ends_with(stat, "_ms"))
         evb_buf_printf(out, "%.3f\n", (double)value / 1e3);
     else
         evb_buf_printf(out, "%lld\n", (long long)value);
@@ -225,7 +219,8 @@ static void write_rows(struct writer *writer)
 {
     for (size_t i = 0, next; i < EVB_COUNT(rows); i = next) {
         const char *metric = rows[i].metric;
-        write_head(writer, metric, ends_with(metric, "_total") ? "counter" : "gauge", rows[i].help);
+        write_head(writer, metric, evb_ends_with(metric, "_total") ? "counter" : "gauge",
+                   rows[i].help);
         for (next = i; next < EVB_COUNT(rows) && !strcmp(rows[next].metric, metric); next++)
             for (int k = 0; k < writer->count; k++) {
                 write_sample(writer, metric, k, rows[next].label);
@@ -341,7 +336,7 @@ static void write_labelled(struct writer *writer, const struct evb_labelled *of,
         evb_buf_text(&before, label);
         label[end] = '\0';
         write_sample(writer, of->metric, bus, label + 1);
-        write_value(&writer->out, ends_with(of->metric, "_seconds") ? "_ms" : "", value);
+        write_value(&writer->out, evb_ends_with(of->metric, "_seconds") ? "_ms" : "", value);
     }
     writer->out.failed = writer->out.failed || before.failed || walk.failed;
     evb_buf_fini(&before);
@@ -366,8 +361,8 @@ static void write_each_labelled(struct writer *writer, const struct evb_labelled
 {
     for (; of->metric; of++) {
         if (of->help[0])
-            write_head(writer, of->metric, ends_with(of->metric, "_total") ? "counter" : "gauge",
-                       of->help);
+            write_head(writer, of->metric,
+                       evb_ends_with(of->metric, "_total") ? "counter" : "gauge", of->help);
         for (int k = 0; k < writer->count; k++)
             write_labelled(writer, of, k);
     }
@@ -424,8 +419,9 @@ static bool add_metric(const evbus *bus, const char *metric, size_t length, doub
             continue;
         found = true;
         if (bus)
-            *sum += (double)read_stat(bus, rows[i].stat) / (ends_with(rows[i].stat, "_us")   ? 1e6
-                                                            : ends_with(rows[i].stat, "_ms") ? 1e3
+            *sum +=
+                (double)read_stat(bus, rows[i].stat) / (evb_ends_with(rows[i].stat, "_us")   ? 1e6
+                                                        : evb_ends_with(rows[i].stat, "_ms") ? 1e3
                                                                                              : 1);
     }
     for (size_t i = 0; i < EVB_COUNT(by_cause); i++) {
@@ -484,7 +480,7 @@ static void write_other(struct writer *writer, const char *name, const char *met
         return;
     }
     snprintf(help, sizeof help, "The sum of %s", metrics);
-    write_head(writer, name, ends_with(name, "_total") ? "counter" : "gauge", help);
+    write_head(writer, name, evb_ends_with(name, "_total") ? "counter" : "gauge", help);
     for (int k = 0; k < writer->count; k++) {
         double sum = 0;
         for (const char *at = metrics; *at; at += at[0] == '+') {

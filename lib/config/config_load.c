@@ -93,10 +93,10 @@ static const char *in_unit(enum evb_cfg id, const char *name, const char *value,
 {
     const char *alias = evb_config_aliases(id);
     const char *unit = id == EVB_CFG_HISTORY_TTL ? "s" : id == EVB_CFG_BATCH_INTERVAL ? "ms" : NULL;
-    size_t length = strlen(value), end = strlen(name), part = strlen(alias);
+    size_t length = strlen(value);
 
-    if (!unit || length == 0 || length > 20 || end < part ||
-        strcmp(name + end - part, alias) != 0 || value[strspn(value, "0123456789")])
+    if (!unit || length == 0 || length > 20 || !evb_ends_with(name, alias) ||
+        value[strspn(value, "0123456789")])
         return value;
     snprintf(text, 32, "%s%s", value, unit);
     return text;
@@ -220,13 +220,6 @@ static bool is_setting(const char *name, const char *prefix)
     return strcmp(prefix, OWN_PREFIX) != 0 || find_alias(name + strlen(prefix)) >= 0;
 }
 
-static bool ends_with(const char *text, const char *end)
-{
-    size_t length = strlen(text), part = strlen(end);
-
-    return length >= part && strcmp(text + length - part, end) == 0;
-}
-
 /* What Kubernetes sets for a service whose name begins with "evbus", `evbus sub --exec` for the
  * command that it runs, and users of the packages for other languages for the library's file. */
 static bool is_set_by_others(const char *name, const char *value)
@@ -239,9 +232,9 @@ static bool is_set_by_others(const char *name, const char *value)
     for (size_t i = 0; i < EVB_COUNT(event); i++)
         if (strcmp(name + strlen(OWN_PREFIX), event[i]) == 0)
             return true;
-    return ends_with(name, "_SERVICE_HOST") || strstr(name, "_SERVICE_PORT") ||
+    return evb_ends_with(name, "_SERVICE_HOST") || strstr(name, "_SERVICE_PORT") ||
            (port && port[6] >= '0' && port[6] <= '9') ||
-           (ends_with(name, "_PORT") && strstr(value, "://"));
+           (evb_ends_with(name, "_PORT") && strstr(value, "://"));
 }
 
 /* The setting that was probably meant; -1: none. */
@@ -258,7 +251,7 @@ static int guess_setting(const char *name)
         keys[i] = evbus_config_key(i);
     const char *nearest = id < 0 ? evb_nearest(key + 1, keys, EVB_CFG_COUNT) : NULL;
     for (int i = 0; i < EVB_CFG_COUNT && id < 0; i++)
-        if (nearest ? keys[i] == nearest : ends_with(keys[i], key)) /* "url" for "redis.url" */
+        if (nearest ? keys[i] == nearest : evb_ends_with(keys[i], key)) /* "url" for "redis.url" */
             id = i;
     return id;
 }
@@ -422,8 +415,8 @@ static bool may_be_bytes(enum evb_cfg id)
 {
     const char *key = evbus_config_key((int)id);
 
-    return ends_with(key, ".password") || ends_with(key, ".path") || ends_with(key, ".file") ||
-           ends_with(key, ".dir");
+    return evb_ends_with(key, ".password") || evb_ends_with(key, ".path") ||
+           evb_ends_with(key, ".file") || evb_ends_with(key, ".dir");
 }
 
 /* The value behind the '=', or NULL with a sentence that does not quote it. */
