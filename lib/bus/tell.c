@@ -124,8 +124,14 @@ static const struct evb_entry *entry_of(struct evbus *bus, const evbus_sub *sub)
     return entry;
 }
 
-static void name_queue(evbus_queue *queue, struct subject *subject)
+static void describe_queue(void *owner, struct subject *subject)
 {
+    evbus_queue *queue = owner;
+    struct evb_limits limits = evb_queue_limits(queue);
+    *subject = (struct subject){.remedy = "pull faster, or raise size= and bytes=",
+                                .max_events = limits.events,
+                                .max_bytes = limits.bytes,
+                                .full = queue->fifo.full};
     evbus_sub *subs[NAMED];
     int listed, live = evb_queue_list_subs(queue, subs, NAMED, &listed);
     evb_json_begin(&subject->json, NULL, '{');
@@ -145,17 +151,6 @@ static void name_queue(evbus_queue *queue, struct subject *subject)
     evb_buf_char(&subject->json, ']');
     evb_json_integer(&subject->json, "subscriptions", live);
     evb_buf_printf(&subject->name, " (%d subscription%s)", live, evb_plural(live, "", "s"));
-}
-
-static void describe_queue(void *owner, struct subject *subject)
-{
-    evbus_queue *queue = owner;
-    struct evb_limits limits = evb_queue_limits(queue);
-    *subject = (struct subject){.remedy = "pull faster, or raise size= and bytes=",
-                                .max_events = limits.events,
-                                .max_bytes = limits.bytes,
-                                .full = queue->fifo.full};
-    name_queue(queue, subject);
 }
 
 static void queue_job(struct evb_job *job)

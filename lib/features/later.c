@@ -289,9 +289,8 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     struct later_part *later = &later_of(part->bus)->parts[part->number];
     later->up_ms = evb_clock_mono_ms();
-    later->away_ms = away_us ? (evb_clock_us() - away_us) / 1000 : 0;
-    if (later->away_ms < 0) /* the clock was set back */
-        later->away_ms = 0;
+    /* The clock may have been set back. */
+    later->away_ms = away_us ? evb_max((evb_clock_us() - away_us) / 1000, 0) : 0;
     later->refused = later->asked = false;
     later->behind = 0;
     later->offset_ms = evb_redis_now_ms(&part->redis) - evb_clock_boot_ms();

@@ -100,6 +100,7 @@ static int local_page(struct evb_history *history)
 static void local_ask(struct evb_history *history)
 {
     int rc = 1;
+    history->busy = true;
     for (int i = 0; i < PAGES_A_TURN && rc > 0; i++)
         rc = local_page(history);
     history_page(history, rc < 0 ? rc : 0, rc == 0);
@@ -233,6 +234,7 @@ static void redis_ask(struct evb_history *history)
 {
     struct evbus *bus = history->op.bus;
     struct evb_queries *queries = queries_of(bus);
+    history->busy = true;
     if (queries->reads)
         wait_for_turn(history);
     else if (read_page(history))
@@ -400,15 +402,6 @@ static int closed(void)
     return evb_fail(EVBUS_ECLOSED, "the bus was closed before the query was answered");
 }
 
-static void ask(struct evb_history *history)
-{
-    history->busy = true;
-    if (history->in_ring)
-        local_ask(history);
-    else
-        redis_ask(history);
-}
-
 /* Requests the next page, unless the query has finished or timed out, or the bus is closed. */
 static void history_go(struct evb_history *history)
 {
@@ -419,8 +412,10 @@ static void history_go(struct evb_history *history)
         end(history, closed());
     else if (evb_op_is_abandoned(&history->op))
         end(history, EVBUS_ETIMEDOUT);
+    else if (history->in_ring)
+        local_ask(history);
     else
-        ask(history);
+        redis_ask(history);
 }
 
 /* Each page after the first is a separate job, so that other work on the loop can run. */

@@ -84,11 +84,10 @@ static struct service *find_or_add(struct listing *call, const char *node)
         return service;
     if (call->services.count < BUSES_MOST)
         service = evb_rows_add(&call->services, node, EVB_NODE_LENGTH, sizeof *service);
-    if (!service) {
+    if (service)
+        memcpy(service->node, node, EVB_NODE_LENGTH);
+    else
         note_limit(call);
-        return NULL;
-    }
-    memcpy(service->node, node, EVB_NODE_LENGTH);
     return service;
 }
 
