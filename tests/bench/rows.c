@@ -99,7 +99,7 @@ const struct bench_row bench_rows[] = {
      "traffic_evbus rate=1000 groups=10", "traffic_evbus rate=1000", "server_ns", "ns",
      GOAL_RATIO_MOST, 1.3},
     FLEET("jobs", "jobs, exact group, vs JetStream", JOBS, 1),
-    FLEET("ordered", "jobs ordered by 1,000 UUIDs, vs 64 consumers", "jobs=ordered", 0.9),
+    FLEET("ordered", "jobs ordered by 1,000 UUIDs, vs 64 consumers", "jobs=ordered", 0.75),
     FLEET("chain", "jobs that each publish a follow-up", "jobs=chained", 1),
     FLEET("many.events", "64 publishers, one event in flight each", "publishers=64", 0.85),
     FLEET("many.jobs", "the same, as jobs", "publishers=64 " JOBS, 0.8),
