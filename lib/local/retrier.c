@@ -434,7 +434,7 @@ bool evb_retrier_find_pauses(struct evb_retrier *retrier, bool ends)
         struct attempts *attempts = evb_container(node, struct attempts, waiting);
         any |= attempts->is_excused;
         if (ends && attempts->is_excused)
-            retrier->due_ms = attempts->due_ms = 0;
+            attempts->due_ms = retrier->due_ms = 0;
     }
     pthread_mutex_unlock(&retrier->sub->lock);
     if (ends)
