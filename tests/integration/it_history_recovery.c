@@ -225,15 +225,19 @@ START_TEST(opened_while_away_from_a_short_history)
     bus_end(bus);
     server_kill(server);
     let_a_moment_pass();
-    listener_open(&ear, server, "yes.*", key, value, NULL);
+    listener_open(&ear, server, "yes.*", key, _i ? value : "1h", NULL);
     expect_stat(ear.bus, "connect_errors", 1, SOON);
     let_a_moment_pass();
     server_run(server);
     bus = server_bus(server, key, value, "redis.ping.interval", "50ms", NULL);
     expect_connected(bus, SOON);
     int64_t before_us = now_wall_us();
-    if (!_i)
+    if (!_i) { /* the later events must not expire before the listener reads them */
         ck_assert(until(is_empty, NULL, SOON));
+        bus_end(bus);
+        bus = server_bus(server, NULL);
+        expect_connected(bus, SOON);
+    }
     publish("yes.a", 0, 101, 1000);
     listener_back(&ear);
     publish("yes.a", 0, 1001, 1001);
