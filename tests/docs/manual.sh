@@ -127,7 +127,7 @@ options_agree() { # options_agree PAGE SUBSECTION WHAT...: as a command prints t
 statistics_agree() {
     awk '/^\.S[hs]/ { on = $2 == "Statistics" } on && /^\.It Cm/ { print $3 }' man/evbus_health.3 |
         same evbus_health.3 'the tables' "$(sed -nE 's/^    X\(([a-z_]+),.*/\1/p' lib/base/metrics.h
-            sed -nE 's/^    \{"([a-z_]+)", gauge_.*/\1/p' lib/bus/report.c
+            sed -nE '/ core_gauges\[\] = /,/\};/s/^    \{"([a-z_]+)", .*/\1/p' lib/bus/report.c
             sed -nE 's/^static const struct evb_gauge .*\{\{"([a-z_]+)", .*/\1/p' lib/features/*.c lib/features/*/*.c)"
 }
 
