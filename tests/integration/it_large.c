@@ -219,28 +219,36 @@ START_TEST(over_a_slow_link)
 }
 END_TEST
 
+/* On the loop, so that no heartbeat can time out while the event is being encoded. */
+static int publish_and_stop_server(evbus_sub *sub, evbus_event *event, void *data)
+{
+    (void)sub, (void)event;
+    ck_assert_int_gt(bus_publish(from, "t.large", data), 0);
+    server_stop(server);
+    return 0;
+}
+
 /* Redis needs longer for it than for a heartbeat. */
 START_TEST(on_a_slow_server)
 {
-    atomic_int came = 0;
-    char *data = malloc(8 * MIB);
+    enum { SIZE = 8 * MIB };
+    static char data[SIZE + 1];
+    memset(data, 'x', SIZE);
+    data[0] = data[SIZE - 1] = '"';
     server = server_start(NULL);
     from = server_bus(server, "event.max.bytes", "32MiB", "redis.ping.interval", "100ms",
-                      "redis.ping.timeout", "200ms", NULL);
+                      "redis.ping.timeout", "1s", NULL);
+    bus_subscribe(from, "t.begin", "deliver=loop", publish_and_stop_server, data);
     expect_connected(from, SOON);
-    memset(data, 'x', 8 * MIB);
-    data[0] = data[8 * MIB - 1] = '"';
-    evbus_event *event = evbus_event_new("t.large");
-    ck_assert_int_eq(evbus_event_set_json(event, data, 8 * MIB), 0);
-    server_stop(server);
-    ck_assert_int_gt(evbus_publish_report(from, event, 0, count_report, &came), 0);
-    nap_us(1500000); /* the fault itself */
+    evbus_event *begin = evbus_event_new("t.begin");
+    ck_assert_int_gt(evbus_publish_event(from, begin, EVBUS_LOCAL_ONLY), 0);
+    evbus_event_unref(begin);
+    expect_stat(from, "handled", 1, SOON);
+    nap_us(3000000); /* the fault itself */
+    ck_assert_int_eq(evbus_stat(from, "acked"), 0);
     server_continue(server);
-    expect_count(&came, 1, SOON);
-    ck_assert_int_eq(evbus_stat(from, "acked"), 1);
+    expect_stat(from, "acked", 1, SOON);
     ck_assert_int_eq(evbus_stat(from, "disconnects"), 0);
-    evbus_event_unref(event);
-    free(data);
     bus_end(from);
     server_free(server);
 }
