@@ -8,7 +8,7 @@ from math import inf
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_loss_excused, is_owed,
                    is_promised, jumps, may_be_lost, met_setback, ordered_groups, overlaps, published_events,
                    retention_passed, rollback_spans, rollbacks, setbacks, stream_of, survived, teams, was_trimmed)
-from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Position, Run, Subscription
+from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Gap, Position, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
 IN_TRANSIT_SECONDS = 0.25  # A live message on a channel that the process has already can be that old.
@@ -204,16 +204,24 @@ def rollbacks_are_reported(run: Run) -> Iterator[Finding]:
                 yield Finding(f"no gap covers {event.id}, which {sub} had received", [sub.process], event)
 
 
+def may_repeat_refusal(run: Run, gap: Gap) -> bool:
+    """A publisher died before it learned that a backlog limit had refused a job. Its successor reports it."""
+    limited = {each.group for each in run.operations if each.step == "limit"}
+    members = [sub for sub in run.subs if sub.options.get("group") in limited]
+    return any(event.type == gap.pattern and event.outcome is None and event.id not in run.stored
+               and has_file(event.publisher) and event.publisher.ended < gap.at
+               and any(sub.matches(event) for sub in members) for event in run.events.values())
+
+
 def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
     """A gap names something that happened."""
     first_outage = min((begin for begin, _ in run.outages), default=inf)
-    may_drop = any("outbox.events" in process.settings or process.statistics.get("failed_redis")
-                   for process in run.processes.values() if not process.released)
+    may_drop = any("outbox.events" in process.settings for process in run.processes.values() if not process.released)
     for process in run.processes.values():
         for gap in process.gaps:
             # "outage" also covers the time before the first connection.
             possible = {"trimmed": any(run.trims.values()), "rolled-back": first_outage < gap.at, "outage": True,
-                        "dropped": may_drop}
+                        "dropped": may_drop or may_repeat_refusal(run, gap)}
             if not possible.get(gap.cause):
                 yield Finding(f"{process.name} reported a gap with the cause {gap.cause}", [process])
 

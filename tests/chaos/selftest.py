@@ -154,6 +154,8 @@ PREFETCHED = [line + " size=1" * line.startswith("w.1 1 subscribe") for line in 
 SET_BACK = ["d.1 2.5 subscribe new t.* 0 none -", "d.1 3.5 confirmed new", *step(3.4, -2),
             *call("d.1", 4, "new", 1), *call("d.1", 4.2, "new", 2)]
 FULL = JOBS + operate(2, "limit") + publish(3, 4, "job") + attempt("w.1", 4.1, 1, "succeed", seconds=2)
+REFUSED_AT_CRASH = [*publish(4, 5, "job")[:2], "p.1 0 setting outbox.file f", *killed("p.1", 5.1),
+                    gap(4, 6, "dropped", pattern="j")]
 OFFERED = JOBS + offer("w.1", 3, 1) + ["journal 17.1 stored once:1 3000-3", "c.1 3.1 counted once:1"]
 
 JOB_CASES: list[tuple[str, list[str], str]] = [
@@ -212,6 +214,8 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("a refusal with room", FULL + publish(4, 8, "job", "5 -5 -"), "limit-is-true"),
     ("a refused job arrives", FULL + publish(4, 5, "job", "5 -5 -") + attempt("w.1", 7, 1, "succeed", 4),
      "limit-is-true"),
+    ("a gap for a reported refusal", FULL + REFUSED_AT_CRASH + ["p.1 5.01 report p.1:4 5 -5 -"], "gaps-have-a-cause"),
+    ("a gap for a refusal that a successor finds", FULL + REFUSED_AT_CRASH, ""),
     ("an ignored limit", FULL + publish(4, 5, "job") + attempt("w.1", 7, 1, "succeed", 4), "limit-is-true"),
     ("a duplicate is dropped", OFFERED + offer("w.2", 4, -2), ""),
     ("a duplicate is accepted", OFFERED + offer("w.2", 4, 1), "published-once"),

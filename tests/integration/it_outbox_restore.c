@@ -9,6 +9,7 @@
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { SOON = 10000, TYPES = 6, EACH = 20 };
@@ -102,6 +103,60 @@ START_TEST(backlog_limit_does_not_discard_restored_events)
         server_bus(server, "outbox.file", file, "publish.coalesce", _i == 1 ? "yes" : "no", NULL);
     ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
     expect_all(1, EACH);
+    bus_end(from);
+    bus_end(to);
+    server_free(server);
+}
+END_TEST
+
+static void ignore_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+{
+    (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
+}
+
+static void copy_outbox(const char *path)
+{
+    char block[4096];
+    FILE *in = fopen(file, "rb"), *out = fopen(path, "wb");
+    ck_assert(in && out && chmod(path, 0600) == 0);
+    while (!feof(in) && !ferror(in)) {
+        size_t length = fread(block, 1, sizeof block, in);
+        ck_assert(fwrite(block, 1, length, out) == length);
+    }
+    ck_assert(!ferror(in) && fclose(in) == 0 && fclose(out) == 0);
+}
+
+/* The earlier process may have learned of the refusal, and published the event again. */
+START_TEST(earlier_refusal_stands_and_causes_a_gap)
+{
+    char copy[sizeof file + 8];
+    struct server *server = server_start(NULL);
+    evbus *to = server_bus(server, "redis.ping.interval", "200ms", NULL);
+    evbus_sub *sub = bus_subscribe(to, types[0], "group=g", recorder_handle, &seen);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    ck_assert_int_eq(evbus_group_pause(to, types[0], "g", suite_patience(SOON)), 1);
+    ck_assert_int_eq(evbus_group_limit(to, types[0], "g", 1, suite_patience(SOON)), 1);
+    evbus *from = server_bus(server, "outbox.file", file, "redis.ping.timeout", "30s", NULL);
+    publish(from, 0, 1, 1);
+    ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
+
+    /* The copy is what a crash leaves while the event awaits its reply. */
+    server_stop(server);
+    evbus_event *event = event_numbered(types[0], 0, 2, 0);
+    ck_assert_int_gt(evbus_publish_report(from, event, 0, ignore_report, NULL), 0);
+    evbus_event_unref(event);
+    snprintf(copy, sizeof copy, "%s.copy", file);
+    copy_outbox(copy);
+    server_continue(server);
+    expect_stat(from, "failed_redis", 1, SOON);
+    bus_end(from);
+    ck_assert_int_eq(evbus_stat(to, "gaps"), 0);
+
+    ck_assert_int_eq(rename(copy, file), 0);
+    from = server_bus(server, "outbox.file", file, NULL);
+    ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), EVBUS_EFULL);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "backlog limit"));
+    expect_stat(to, "gaps", 1, SOON);
     bus_end(from);
     bus_end(to);
     server_free(server);
@@ -421,6 +476,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("outbox restore");
     add(suite, group_gets_events_without_history, 1);
     add(suite, backlog_limit_does_not_discard_restored_events, 3);
+    add(suite, earlier_refusal_stands_and_causes_a_gap, 1);
     add(suite, ttl_ends_after_restart, 1);
     add(suite, drop_oldest_drops_restored_events_first, 1);
     add(suite, backlog_above_a_lowered_limit_is_sent_whole, 2);
