@@ -18,7 +18,8 @@ HOST = "127.0.0.1"
 PARTITION_TAGS = "0 654 10 36 193 634 737 522 102 440 408 496".split()  # evbus_protocol(7)
 ACL_MANUAL = Path(__file__).resolve().parents[2] / "man/evbus_acl.7.md"
 REPLICATION = ["user replica on >replica +@all ~* &*", "masteruser replica", "masterauth replica",
-               "repl-diskless-sync no", "repl-ping-replica-period 1"]
+               "repl-diskless-sync no", "repl-ping-replica-period 1",
+               "repl-timeout 100000000"]  # A clock step must not disconnect the replica, or FAILOVER never ends.
 
 
 class ReplyError(OSError):
