@@ -103,6 +103,7 @@ struct evb_flow {
     _Atomic int64_t floor_ms; /* monotonic: when `floor` was reached; 0: an input has ended since */
     _Atomic int64_t seen_ms;  /* monotonic: when a pause last checked the obstacle */
     _Atomic uint64_t returning[128]; /* a cache of inputs that were short of room */
+    atomic_bool has_returning;       /* it has had an entry, so it must be searched */
 
     /* under the subscription's lock */
     struct evb_optional optional[4];

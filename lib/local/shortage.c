@@ -128,10 +128,38 @@ static bool add_credit(struct evb_flow *flow, const void *obstacle, uint32_t typ
 
 /* An entry has an input's name, with its number of shortages in the lowest bits. The upper half is
  * the time in milliseconds that its next turn gets in addition. */
+static int shortages_in(uint64_t entry, const struct evb_input *input)
+{
+    uint32_t shortages = (uint32_t)entry ^ input->run.name;
+    return shortages <= OVERSIZED ? (int)shortages : 0;
+}
+
+/* The input's entry, or else the one that costs least to lose: free, OVERSIZED, fewest shortages. */
 static _Atomic uint64_t *entry_of(const struct evb_input *input)
 {
+    static const int worth[OVERSIZED + 1] = {0, 2, 3, 4, [OVERSIZED] = 1};
     struct evb_flow *flow = flow_of(input);
-    return &flow->returning[input->run.name / (OVERSIZED + 1) % EVB_COUNT(flow->returning)];
+    _Atomic uint64_t *least = flow->returning;
+    size_t count = atomic_load(&flow->has_returning) ? EVB_COUNT(flow->returning) : 0;
+    for (_Atomic uint64_t *entry = flow->returning; entry < flow->returning + count; entry++) {
+        if (shortages_in(*entry, input))
+            return entry;
+        least = worth[*entry & OVERSIZED] < worth[*least & OVERSIZED] ? entry : least;
+    }
+    return least;
+}
+
+/* A full table sometimes gives up a random entry, because its input may never come back. */
+static void store_entry(const struct evb_input *input, uint64_t shortages, uint64_t turn_ms)
+{
+    struct evb_flow *flow = flow_of(input);
+    _Atomic uint64_t *entry = entry_of(input);
+    int64_t now_us = evb_clock_mono_us();
+    uint64_t dice = evb_hash((const char *)&now_us, sizeof now_us), other = *entry & OVERSIZED;
+    if (other && other != OVERSIZED && !shortages_in(*entry, input) && dice % YIELD_EVERY == 0)
+        entry = &flow->returning[dice / YIELD_EVERY % EVB_COUNT(flow->returning)];
+    atomic_store(entry, turn_ms << 32 | input->run.name | shortages);
+    atomic_store(&flow->has_returning, true);
 }
 
 static uint32_t hash_of(struct evb_text text)
@@ -144,8 +172,7 @@ void evb_shortage_arrive(struct evb_input *input, const evbus_event *event)
     struct evb_flow *flow = flow_of(input);
     input->run.inputs = 1;
     input->run.name = hash_of(event->id.length ? event->id : event->data) & ~(uint32_t)OVERSIZED;
-    uint32_t shortages = (uint32_t)atomic_load(entry_of(input)) ^ input->run.name;
-    input->run.shortages = shortages <= OVERSIZED ? (int)shortages : 0;
+    input->run.shortages = shortages_in(atomic_load(entry_of(input)), input);
     if (input->run.shortages != ALONE_FROM)
         return;
     atomic_store(&input->run.wants_solo, true);
@@ -166,12 +193,12 @@ void evb_shortage_begin(struct evb_input *input)
     atomic_store_explicit(&input->run.began_us, evb_clock_mono_us(), memory_order_release);
     if (!input->run.shortages && !atomic_load(&flow->expected) && !atomic_load(&flow->solo))
         return;
-    uint64_t entry = input->run.shortages ? atomic_exchange(entry_of(input), 0) : 0;
+    _Atomic uint64_t *own = input->run.shortages ? entry_of(input) : NULL;
+    uint64_t entry = own && shortages_in(*own, input) ? atomic_exchange(own, 0) : 0;
     atomic_store(&input->run.is_counted, true);
     if (evb_shortage_leave(input))
         atomic_store(&flow->alone, input);
-    bool is_own = (uint32_t)entry == (input->run.name | ALONE_FROM);
-    evb_flow_set_turn(flow, EVB_FLOW_PATIENCE_MS + (is_own ? (int64_t)(entry >> 32) : 0));
+    evb_flow_set_turn(flow, EVB_FLOW_PATIENCE_MS + (int64_t)(entry >> 32));
 }
 
 bool evb_shortage_check_turn(struct evb_flow *flow)
@@ -306,20 +333,15 @@ void evb_shortage_note_publish(struct evb_input *input, const evbus_event *event
         atomic_store(&run->loss, EVB_FLOW_NO_LOSS);
 }
 
-/* A run that began without room says nothing about its input. Of two inputs that share an entry,
- * the one with more shortages keeps it, or neither would ever run alone. It yields at random,
- * because it may never come back. */
+/* A run that began without room says nothing about its input. */
 void evb_shortage_remember(const struct evb_input *input)
 {
     int64_t began_us = atomic_load(&input->run.began_us), now_us = evb_clock_mono_us();
     bool counts = !atomic_load(&flow_of(input)->is_stuck);
     uint64_t own = (uint64_t)input->run.shortages + (counts && input->run.shortages < ALONE_FROM);
-    uint64_t other = atomic_load(entry_of(input)) & OVERSIZED, turn_ms = 0;
-    if (counts && input->run.shortages == ALONE_FROM && began_us)
-        turn_ms = 2 * (uint64_t)(now_us - began_us) / 1000;
-    if (other == 0 || other == OVERSIZED || other < own ||
-        evb_hash((const char *)&now_us, sizeof now_us) % YIELD_EVERY == 0)
-        atomic_store(entry_of(input), turn_ms << 32 | input->run.name | own);
+    bool was_alone = counts && input->run.shortages == ALONE_FROM && began_us;
+    if (own)
+        store_entry(input, own, was_alone ? 2 * (uint64_t)(now_us - began_us) / 1000 : 0);
 }
 
 /* ---- results ---- */
@@ -359,7 +381,7 @@ bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *resu
         return false;
     bool passes = loss == EVB_FLOW_OUTBOX_FULL || loss == EVB_FLOW_BACKLOG_FULL;
     if (!passes) /* its other attempts need no run of their own */
-        atomic_store(entry_of(input), input->run.name | OVERSIZED);
+        store_entry(input, OVERSIZED, 0);
     if (passes && !(passes = wait_for_room(refused)))
         loss = EVB_FLOW_CYCLE;
     if (passes)

@@ -684,7 +684,7 @@ START_TEST(call_that_alone_overflows_a_backlog_ends_in_busy_traffic)
 }
 END_TEST
 
-/* The jobs take turns. Their ids' hashes end alike, so they share an entry in shortage.c. */
+/* The jobs take turns. Their ids' hashes end alike, which must not mix them up. */
 START_TEST(calls_that_alone_overflow_a_backlog_end_although_their_ids_collide)
 {
     evbus *sender = server_bus(server, NULL);

@@ -3,6 +3,7 @@
  * one subscription. In a storm, receivers hang and other publishers fill them; then it is calm.
  */
 #include "base/clock.h"
+#include "base/map.h"
 #include "config/config.h"
 #include "fixtures/unit.h"
 #include "local/follow_up.h"
@@ -42,6 +43,7 @@ static struct {
 
 static enum invariant checked;
 static evbus_event *outputs[RECEIVERS], *log_line;
+static char ids[JOBS][16];
 static int redeliveries, burials;
 
 static int below(int limit)
@@ -106,10 +108,18 @@ static bool publish(struct job *job, struct receiver *to, const evbus_event *eve
 
 /* ---- jobs ---- */
 
+/* The hashes of all ids end alike, so that the jobs compete for the same entries of `returning`. */
+static void make_ids(void)
+{
+    for (int n = 0, found = 0; found < JOBS; n++) {
+        size_t length = (size_t)snprintf(ids[found], sizeof *ids, "%d", n);
+        found += (evb_hash(ids[found], length) & 0xfff8) == 0;
+    }
+}
+
 static void deliver(struct job *job)
 {
-    char id[32];
-    snprintf(id, sizeof id, "%u-%d", world.seed, (int)(job - world.jobs));
+    const char *id = ids[job - world.jobs];
     job->event = evbus_event_new("job");
     if (evbus_event_set_id(job->event, id) != 0 || !evb_input_attach(job->event, world.sub))
         ck_abort_msg("%s", evbus_last_error());
@@ -294,6 +304,7 @@ START_TEST(invariant_holds)
     long blocks = memory_live;
     checked = (enum invariant)_i;
     evb_clock_set(NULL, simulated_us);
+    make_ids();
     log_line = event_of("log", 0);
     for (int r = 0; r < RECEIVERS; r++)
         outputs[r] = event_of(types[r], 0);
