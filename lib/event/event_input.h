@@ -16,6 +16,7 @@ struct evb_tally { /* a run's own entries in one outbox, backlog or queue */
     struct evb_tally *next;
     const void *obstacle; /* only compared */
     int64_t events, bytes;
+    bool is_shared; /* the run has found entries of others there */
 };
 
 struct evb_run { /* what local/shortage.c knows of one delivery, or of one pull of several */

@@ -257,8 +257,8 @@ static struct evb_tally *tally_of(struct evb_run *run, struct evb_obstacle obsta
     return *link;
 }
 
-/* A run counts its entries that can still be there. Unless it runs alone, it starts over if it
- * finds those of others: without them, the receiver might keep up. */
+/* A run counts its entries that can still be there. Unless it runs alone, it proves nothing once
+ * it has found those of others: without them, the receiver might keep up. */
 void evb_shortage_count(struct evb_input *input, struct evb_obstacle obstacle, int64_t size)
 {
     struct evb_flow *flow = flow_of(input);
@@ -269,10 +269,9 @@ void evb_shortage_count(struct evb_input *input, struct evb_obstacle obstacle, i
     pthread_mutex_lock(&flow->sub->lock);
     struct evb_tally *own = tally_of(&input->run, obstacle);
     if (own) {
-        bool counts = input->run.shortages == ALONE_FROM ||
-                      (fill.events <= own->events + 1 && fill.bytes <= own->bytes + size);
-        own->events = counts ? evb_min(own->events + 1, fill.events) : 0;
-        own->bytes = counts ? evb_min(own->bytes + size, fill.bytes) : 0;
+        own->is_shared |= fill.events > own->events + 1 || fill.bytes > own->bytes + size;
+        own->events = evb_min(own->events + 1, fill.events);
+        own->bytes = evb_min(own->bytes + size, fill.bytes);
     }
     pthread_mutex_unlock(&flow->sub->lock);
 }
@@ -287,7 +286,8 @@ static bool is_lasting(struct evb_input *input, const struct evb_refusal *refusa
     struct evb_fill fill = flow_of(input)->all->measure(refusal->obstacle);
     pthread_mutex_lock(&input->sub->lock);
     const struct evb_tally *own = tally_of(&input->run, refusal->obstacle);
-    bool fills = own && fill.max_events > 0 &&
+    bool fills = own && (!own->is_shared || input->run.shortages == ALONE_FROM) &&
+                 fill.max_events > 0 &&
                  (own->events >= fill.max_events || own->bytes + refusal->size >= fill.max_bytes);
     pthread_mutex_unlock(&input->sub->lock);
     return fills && atomic_load(&input->run.began_us);

@@ -12,7 +12,7 @@
 
 enum { TICK_MS = 10, RECEIVERS = 3, JOBS = 16, WORKERS = 8, SIMULATIONS = 300 };
 enum { LONG_TICKS = 200, STORM_TICKS = 1500, WAIT_TICKS = 20, END_TICKS = 200000 };
-enum { IDLE_TICKS_MOST = 30, CALM_RUNS_MOST = 25, EVENT_BYTES = 100 };
+enum { IDLE_TICKS_MOST = 30, CALM_RUNS_MOST = 25, EVENT_BYTES = 100, CROWD = 1000 };
 enum invariant { NO_STALL, NO_LOST_ATTEMPT, BOUNDED_RUNS, ONLY_IGNORED_IS_OPTIONAL, INVARIANTS };
 
 struct receiver {
@@ -322,9 +322,82 @@ START_TEST(invariant_holds)
 }
 END_TEST
 
+/* ---- single runs ---- */
+
+static void set_up_runs(void)
+{
+    make_ids();
+    evb_clock_set(NULL, simulated_us);
+    make_world(1);
+}
+
+/* One run of a job that publishes until it is refused. The receiver begins with `foreign` events,
+ * empties itself after each of the first `taken` calls, and then stalls. True: it is excused. */
+static bool run_until_refused(int number, int foreign, int taken)
+{
+    struct receiver *to = world.receivers;
+    struct job job = {.event = evbus_event_new("job")};
+    evbus_event *output = event_of("row", 0);
+    char id[16];
+    snprintf(id, sizeof id, "job-%d", number);
+    ck_assert(evbus_event_set_id(job.event, id) == 0 && evb_input_attach(job.event, world.sub));
+    struct evb_input *input = job.event->input;
+    evb_shortage_begin(input);
+    for (to->events = foreign; publish(&job, to, output);)
+        to->events = taken-- > 0 ? 0 : to->events;
+    bool returns = evb_shortage_excuses(input, &(struct evb_result){.answer = EVB_ANSWER_FAILED});
+    evb_input_close(input);
+    evbus_event_unref(job.event);
+    evbus_event_unref(output);
+    return returns;
+}
+
+/* Each job runs once in a round, and finds another publisher's event. Returns the rounds. */
+static int bury_in_rounds(int first, int count)
+{
+    bool has_ended[CROWD] = {false};
+    int rounds = 0;
+    for (int left = count; left > 0 && rounds < END_TICKS / CROWD; rounds++)
+        for (int i = 0; i < count; i++, world.tick++)
+            if (!has_ended[i])
+                left -= has_ended[i] = !run_until_refused(first + i, 1, 1);
+    return rounds;
+}
+
+START_TEST(run_that_found_other_events_proves_nothing_until_it_runs_alone)
+{
+    ck_assert(run_until_refused(0, 0, 0)); /* from here on, runs count their output */
+    ck_assert(!run_until_refused(1, 0, 50));
+    for (int shortages = 0; shortages < 3; shortages++)
+        ck_assert(run_until_refused(2, 1, 50));
+    ck_assert(!run_until_refused(2, 1, 50));
+}
+END_TEST
+
+START_TEST(crowd_of_oversized_inputs_ends)
+{
+    ck_assert_int_eq(bury_in_rounds(0, 100), 4);
+    ck_assert_int_le(bury_in_rounds(100, CROWD), CROWD / 10);
+}
+END_TEST
+
+/* Other members take the first jobs after their third shortage. */
+START_TEST(inputs_that_never_return_give_up_their_entries)
+{
+    for (int i = 0; i < 3 * CROWD; i++, world.tick++)
+        ck_assert(run_until_refused(i / 3, world.receivers->capacity, 0));
+    ck_assert_int_lt(bury_in_rounds(CROWD, 4), END_TICKS / CROWD);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("flow");
     tcase_add_loop_test(unit_case(suite, "invariants"), invariant_holds, 0, INVARIANTS);
+    TCase *runs = unit_case(suite, "runs");
+    tcase_add_checked_fixture(runs, set_up_runs, free_world);
+    tcase_add_test(runs, run_that_found_other_events_proves_nothing_until_it_runs_alone);
+    tcase_add_test(runs, crowd_of_oversized_inputs_ends);
+    tcase_add_test(runs, inputs_that_never_return_give_up_their_entries);
     return unit_run(suite);
 }
