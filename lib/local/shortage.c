@@ -134,7 +134,7 @@ static int shortages_in(uint64_t entry, const struct evb_input *input)
     return shortages <= OVERSIZED ? (int)shortages : 0;
 }
 
-/* The input's entry, or else the one that costs least to lose: free, OVERSIZED, fewest shortages. */
+/* The input's entry, or else the cheapest to lose: free, OVERSIZED, fewest shortages. */
 static _Atomic uint64_t *entry_of(const struct evb_input *input)
 {
     static const int worth[OVERSIZED + 1] = {0, 2, 3, 4, [OVERSIZED] = 1};
@@ -149,15 +149,18 @@ static _Atomic uint64_t *entry_of(const struct evb_input *input)
     return least;
 }
 
-/* A full table sometimes gives up a random entry, because its input may never come back. */
+/* The input of an entry may never come back, so a full table gives up a random one instead: always
+ * among those that are OVERSIZED, and sometimes among the others. */
 static void store_entry(const struct evb_input *input, uint64_t shortages, uint64_t turn_ms)
 {
     struct evb_flow *flow = flow_of(input);
-    _Atomic uint64_t *entry = entry_of(input);
     int64_t now_us = evb_clock_mono_us();
-    uint64_t dice = evb_hash((const char *)&now_us, sizeof now_us), other = *entry & OVERSIZED;
-    if (other && other != OVERSIZED && !shortages_in(*entry, input) && dice % YIELD_EVERY == 0)
-        entry = &flow->returning[dice / YIELD_EVERY % EVB_COUNT(flow->returning)];
+    uint64_t dice = evb_hash((const char *)&now_us, sizeof now_us);
+    _Atomic uint64_t *entry = entry_of(input);
+    _Atomic uint64_t *any = &flow->returning[dice / YIELD_EVERY % EVB_COUNT(flow->returning)];
+    uint64_t other = shortages_in(*entry, input) ? 0 : *entry & OVERSIZED;
+    if (other == OVERSIZED ? (*any & OVERSIZED) == OVERSIZED : other && dice % YIELD_EVERY == 0)
+        entry = any;
     atomic_store(entry, turn_ms << 32 | input->run.name | shortages);
     atomic_store(&flow->has_returning, true);
 }
@@ -286,8 +289,8 @@ static bool is_lasting(struct evb_input *input, const struct evb_refusal *refusa
     struct evb_fill fill = flow_of(input)->all->measure(refusal->obstacle);
     pthread_mutex_lock(&input->sub->lock);
     const struct evb_tally *own = tally_of(&input->run, refusal->obstacle);
-    bool fills = own && (!own->is_shared || input->run.shortages == ALONE_FROM) &&
-                 fill.max_events > 0 &&
+    bool counts = own && (!own->is_shared || input->run.shortages == ALONE_FROM);
+    bool fills = counts && fill.max_events > 0 &&
                  (own->events >= fill.max_events || own->bytes + refusal->size >= fill.max_bytes);
     pthread_mutex_unlock(&input->sub->lock);
     return fills && atomic_load(&input->run.began_us);

@@ -390,6 +390,19 @@ START_TEST(inputs_that_never_return_give_up_their_entries)
 }
 END_TEST
 
+/* The next attempt of a remembered input counts, even if others have filled the receiver. */
+START_TEST(recent_oversized_inputs_are_remembered_after_many_others)
+{
+    int remembered = 0;
+    ck_assert(run_until_refused(CROWD, 0, 0));
+    for (int i = 0; i < CROWD; i++, world.tick++)
+        ck_assert(!run_until_refused(i, 0, 0));
+    for (int i = CROWD - 1; i >= CROWD - 20; i--, world.tick++)
+        remembered += !run_until_refused(i, world.receivers->capacity, 0);
+    ck_assert_int_ge(remembered, 5);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("flow");
@@ -399,5 +412,6 @@ int main(void)
     tcase_add_test(runs, run_that_found_other_events_proves_nothing_until_it_runs_alone);
     tcase_add_test(runs, crowd_of_oversized_inputs_ends);
     tcase_add_test(runs, inputs_that_never_return_give_up_their_entries);
+    tcase_add_test(runs, recent_oversized_inputs_are_remembered_after_many_others);
     return unit_run(suite);
 }
