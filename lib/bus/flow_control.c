@@ -2,6 +2,7 @@
 #include "bus/flow_control.h"
 #include "base/plural.h"
 #include "bus/backpressure.h"
+#include "bus/feature.h"
 #include "config/config.h"
 
 enum { REPORT_EVERY_MS = 1000, CLOSE_STALLED_MS = 2000, NO_MEMORY_MS = 100 };
@@ -50,6 +51,7 @@ static void report(evbus_sub *sub, enum evb_flow_loss loss)
                 evb_plural(count, "event", "events"), texts[loss]);
 }
 
+/* An open batch would keep the outbox from emptying until batch.interval has passed. */
 static void check_paused(void *bus)
 {
     struct evb_walk walk = evb_registry_walk(&((struct evbus *)bus)->registry);
@@ -57,6 +59,9 @@ static void check_paused(void *bus)
         evb_timer_set(&((struct evbus *)bus)->flows.timer, NO_MEMORY_MS);
     while (evb_walk_next(&walk)) {
         struct evb_flow *flow = walk.sub->extra->flow;
+        if (flow && flow->pause.needs_flush && evb_flow_waits_for_room(flow))
+            EVB_FEATURES(flush, feature)
+                feature->flush(bus);
         if (flow && (evb_flow_waits_for_room(flow) || atomic_load(&flow->turn_ms)))
             flow->post(flow);
     }

@@ -45,6 +45,7 @@ struct evb_pause {               /* zeroed: none has begun */
     int64_t first, lowest;       /* the obstacle's events */
     int64_t began_ms, lowest_ms; /* monotonic */
     bool is_contested;           /* other publishers take the room that becomes free */
+    bool needs_flush;            /* it waits for the last events in its bus's outbox */
 };
 
 struct evb_optional {     /* output without which the handler succeeds */

@@ -418,7 +418,7 @@ static bool has_enough_room(struct evb_flow *flow, struct evb_fill level)
     struct evb_pause *pause = &flow->pause;
     int64_t now_ms = evb_clock_mono_ms();
     if (pause->first == 0)
-        *pause = (struct evb_pause){level.events, level.events, now_ms, now_ms, false};
+        *pause = (struct evb_pause){level.events, level.events, now_ms, now_ms, false, false};
     if (level.events < pause->lowest) {
         pause->lowest = level.events;
         pause->lowest_ms = now_ms;
@@ -441,6 +441,7 @@ bool evb_shortage_may_resume(struct evb_flow *flow)
     if (obstacle.bus)
         evb_flow_note_level(flow, level.events);
     bool has_room = has_enough_room(flow, level);
+    flow->pause.needs_flush = identify(obstacle) == flow->sub->keeper && evb_fill_is_well(&level);
     int timeouts = atomic_load(&flow->timeouts);
     if (!has_room && evb_clock_mono_ms() - flow->pause.lowest_ms < EVB_FLOW_PATIENCE_MS << timeouts)
         return false;

@@ -838,6 +838,21 @@ START_TEST(each_way_of_publishing_is_redelivered_until_it_proves_too_large)
 }
 END_TEST
 
+/* Each run leaves an open batch in the outbox. Pauses that waited for it would double each time. */
+START_TEST(pause_does_not_wait_for_an_open_batch)
+{
+    enum { JOBS = 20 };
+    flags = EVBUS_BATCH;
+    fan_out = INT32_MAX;
+    target = server_bus(server, "bus.mode", "hybrid", "outbox.full", "reject", "outbox.events",
+                        "23", "batch.events", "10", "batch.interval", "1h", NULL);
+    start(workers[0], target);
+    send_inputs(0, JOBS);
+    expect_stat(bus, "group_dead", JOBS, SOON);
+    stop();
+}
+END_TEST
+
 /* ---- handing over ---- */
 
 enum { PREFETCHED = 60 };
@@ -946,6 +961,7 @@ int main(int argc, char **argv)
     add(suite, "own", subscription_does_not_wait_for_its_own_backlog, 1);
     add(suite, "long", long_call_holds_up_no_other_input, 3);
     add(suite, "claims", paused_subscription_releases_its_claims, 2);
+    add(suite, "open_batch", pause_does_not_wait_for_an_open_batch, 1);
     add(suite, "ways", each_way_of_publishing_is_redelivered_until_it_proves_too_large, 2 * WAYS);
     add(suite, "successor", successor_repeats_little_after_a_refusal, 2 * HOLDERS);
     return suite_run(suite, argc, argv);
