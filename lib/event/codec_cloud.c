@@ -14,7 +14,6 @@
 #include "event/codec_scan.h"
 #include <ctype.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -1,14 +1,7 @@
 /* follow_up.c - counts the follow-ups of inputs, and completes the inputs that wait for them. */
 #include "local/follow_up.h"
 #include "base/alloc.h"
-#include "base/drop.h"
-#include "base/fork.h"
 #include "local/shortage.h"
-
-static struct evb_flow *flow_of(const struct evb_input *input)
-{
-    return input->sub->extra->flow;
-}
 
 static bool is_inherited(const struct evb_input *input)
 {
@@ -92,7 +85,7 @@ static bool enlist(struct evb_input *input)
 /* The holder of an ended subscription's lease waits for this before it saves the checkpoint. */
 static void stop_waiting(struct evb_input *input)
 {
-    struct evb_flow *flow = flow_of(input);
+    struct evb_flow *flow = evb_flow_of(input);
     atomic_fetch_sub(&flow->all->waiting, 1);
     if (atomic_fetch_sub(&flow->waiting, 1) == 1 && atomic_load(&flow->ended))
         input->sub->roomy(input->sub->keeper);
@@ -101,7 +94,7 @@ static void stop_waiting(struct evb_input *input)
 
 static void post(struct evb_input *input)
 {
-    if (!flow_of(input)->all->post(input->sub->keeper, &input->job))
+    if (!evb_flow_of(input)->all->post(input->sub->keeper, &input->job))
         stop_waiting(input);
 }
 
@@ -120,9 +113,9 @@ static bool must_repeat(const struct evb_input *input, const struct evb_input *r
     bool overflowed = atomic_load(&run->overflowed), lost = atomic_load(&run->lost);
     bool too_much = overflowed && evb_shortage_is_too_much(run, 0);
     if (overflowed || lost)
-        flow_of(run)->all->report(run->sub, too_much     ? EVB_FLOW_TOO_MUCH
-                                            : overflowed ? EVB_FLOW_OVERFLOW
-                                                         : EVB_FLOW_UNCONFIRMED);
+        evb_flow_of(run)->all->report(run->sub, too_much     ? EVB_FLOW_TOO_MUCH
+                                                : overflowed ? EVB_FLOW_OVERFLOW
+                                                             : EVB_FLOW_UNCONFIRMED);
     if (overflowed && !too_much)
         evb_shortage_remember(input);
     return lost || (overflowed && !too_much);
@@ -132,7 +125,8 @@ static void note_call(const struct evb_input *input)
 {
     const struct evb_input *batch = atomic_load(&input->batch);
     const struct evb_input *call = batch && atomic_load(&batch->output) ? batch : input;
-    evb_flow_note_call(flow_of(input), atomic_load(&call->output), atomic_load(&call->overflowed));
+    evb_flow_note_call(evb_flow_of(input), atomic_load(&call->output),
+                       atomic_load(&call->overflowed));
 }
 
 /* The input will not be redelivered, so its dropped follow-ups are a gap for their subscribers. */
@@ -158,7 +152,7 @@ static void finish_job(struct evb_job *job)
     if (!excused)
         note_call(input);
     if (atomic_load(&input->premature))
-        flow_of(input)->all->report(input->sub, EVB_FLOW_PREMATURE);
+        evb_flow_of(input)->all->report(input->sub, EVB_FLOW_PREMATURE);
     bool safe = input->done && !excused && !must_repeat(input, input) &&
                 !must_repeat(input, atomic_load(&input->batch));
     if (safe) {
@@ -183,8 +177,8 @@ bool evb_input_await(struct evb_input *input, void (*done)(struct evb_input *inp
     }
     input->done = done;
     input->job.run = finish_job;
-    atomic_fetch_add(&flow_of(input)->waiting, 1);
-    atomic_fetch_add(&flow_of(input)->all->waiting, 1);
+    atomic_fetch_add(&evb_flow_of(input)->waiting, 1);
+    atomic_fetch_add(&evb_flow_of(input)->all->waiting, 1);
     if (!enlist(evb_input_ref(input)))
         post(input);
     return true;
@@ -205,7 +199,7 @@ void evb_input_add(struct evb_input *input, int64_t share, bool awaited)
     int64_t pending = atomic_fetch_add(&input->run.pending, share) + share;
     if (pending > atomic_load(&input->run.peak))
         atomic_store(&input->run.peak, pending);
-    evb_flow_add(flow_of(input), share);
+    evb_flow_add(evb_flow_of(input), share);
     if (awaited)
         atomic_fetch_add(&input->unsafe, 1);
 }
@@ -228,7 +222,7 @@ static void post_waiters(struct evb_input *input)
 static void note_overflow(struct evb_input *input)
 {
     atomic_store(&input->overflowed, true);
-    evb_flow_note_call(flow_of(input), atomic_load(&input->output), true);
+    evb_flow_note_call(evb_flow_of(input), atomic_load(&input->output), true);
 }
 
 void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum evb_fate fate)
@@ -240,7 +234,7 @@ void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum
     if (awaited && atomic_fetch_sub(&input->unsafe, 1) == 1)
         post_waiters(input);
     atomic_fetch_sub(&input->run.pending, share);
-    evb_flow_release(flow_of(input), share);
+    evb_flow_release(evb_flow_of(input), share);
     evb_input_unref(input);
 }
 
@@ -272,7 +266,7 @@ int evb_input_end_pull(struct evb_input *input)
 {
     if (input->run.inputs > 1 && !is_inherited(input))
         evb_shortage_finish(input);
-    const struct evb_flow *flow = flow_of(input);
+    const struct evb_flow *flow = evb_flow_of(input);
     int64_t expected = atomic_load(&flow->is_measured) ? 0 : atomic_load(&flow->expected);
     int most = atomic_load(&flow->solo) ? 1 : expected ? (int)(EVB_WHOLE_OUTBOX / expected) : 0;
     evb_input_unref(input);

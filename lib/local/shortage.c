@@ -11,11 +11,6 @@ enum { YIELD_EVERY = 16 };
 enum { CREDIT_LEAST = 2, CREDIT_MOST = 1000 };
 enum { CHAIN_MOST = 16 }; /* subscriptions that wait for each other */
 
-static struct evb_flow *flow_of(const struct evb_input *input)
-{
-    return input->sub->extra->flow;
-}
-
 /* ---- the obstacle ---- */
 
 static const void *identify(struct evb_obstacle obstacle)
@@ -138,7 +133,7 @@ static int shortages_in(uint64_t entry, const struct evb_input *input)
 static _Atomic uint64_t *entry_of(const struct evb_input *input)
 {
     static const int worth[OVERSIZED + 1] = {0, 2, 3, 4, [OVERSIZED] = 1};
-    struct evb_flow *flow = flow_of(input);
+    struct evb_flow *flow = evb_flow_of(input);
     _Atomic uint64_t *least = flow->returning;
     size_t count = atomic_load(&flow->has_returning) ? EVB_COUNT(flow->returning) : 0;
     for (_Atomic uint64_t *entry = flow->returning; entry < flow->returning + count; entry++) {
@@ -153,7 +148,7 @@ static _Atomic uint64_t *entry_of(const struct evb_input *input)
  * among those that are OVERSIZED, and sometimes among the others. */
 static void store_entry(const struct evb_input *input, uint64_t shortages, uint64_t turn_ms)
 {
-    struct evb_flow *flow = flow_of(input);
+    struct evb_flow *flow = evb_flow_of(input);
     int64_t now_us = evb_clock_mono_us();
     uint64_t dice = evb_hash((const char *)&now_us, sizeof now_us);
     _Atomic uint64_t *entry = entry_of(input);
@@ -172,7 +167,7 @@ static uint32_t hash_of(struct evb_text text)
 
 void evb_shortage_arrive(struct evb_input *input, const evbus_event *event)
 {
-    struct evb_flow *flow = flow_of(input);
+    struct evb_flow *flow = evb_flow_of(input);
     input->run.inputs = 1;
     input->run.name = hash_of(event->id.length ? event->id : event->data) & ~(uint32_t)OVERSIZED;
     input->run.shortages = shortages_in(atomic_load(entry_of(input)), input);
@@ -187,12 +182,12 @@ void evb_shortage_arrive(struct evb_input *input, const evbus_event *event)
 bool evb_shortage_leave(struct evb_input *input)
 {
     return input->run.shortages && atomic_exchange(&input->run.wants_solo, false) &&
-           atomic_fetch_sub(&flow_of(input)->solo_inputs, 1);
+           atomic_fetch_sub(&evb_flow_of(input)->solo_inputs, 1);
 }
 
 void evb_shortage_begin(struct evb_input *input)
 {
-    struct evb_flow *flow = flow_of(input);
+    struct evb_flow *flow = evb_flow_of(input);
     atomic_store_explicit(&input->run.began_us, evb_clock_mono_us(), memory_order_release);
     if (!input->run.shortages && !atomic_load(&flow->expected) && !atomic_load(&flow->solo))
         return;
@@ -219,7 +214,7 @@ bool evb_shortage_check_turn(struct evb_flow *flow)
 /* `solo` outlasts an input that leaves unstarted: its source may offer it again at once. */
 void evb_shortage_close(struct evb_input *input)
 {
-    struct evb_flow *flow = flow_of(input);
+    struct evb_flow *flow = evb_flow_of(input);
     if (evb_shortage_leave(input) || !atomic_load(&input->run.is_counted))
         return;
     const void *alone = atomic_load(&flow->alone);
@@ -264,7 +259,7 @@ static struct evb_tally *tally_of(struct evb_run *run, struct evb_obstacle obsta
  * it has found those of others: without them, the receiver might keep up. */
 void evb_shortage_count(struct evb_input *input, struct evb_obstacle obstacle, int64_t size)
 {
-    struct evb_flow *flow = flow_of(input);
+    struct evb_flow *flow = evb_flow_of(input);
     struct evb_fill fill = flow->all->measure(obstacle);
     if (!evb_fill_is_well(&fill) &&
         atomic_load(&flow->turn_ms) < evb_clock_mono_ms() + EVB_FLOW_PATIENCE_MS)
@@ -286,7 +281,7 @@ static bool is_lasting(struct evb_input *input, const struct evb_refusal *refusa
         return input->run.inputs == 1;
     if (refusal->share)
         return evb_shortage_is_too_much(input, refusal->share);
-    struct evb_fill fill = flow_of(input)->all->measure(refusal->obstacle);
+    struct evb_fill fill = evb_flow_of(input)->all->measure(refusal->obstacle);
     pthread_mutex_lock(&input->sub->lock);
     const struct evb_tally *own = tally_of(&input->run, refusal->obstacle);
     bool counts = own && (!own->is_shared || input->run.shortages == ALONE_FROM);
@@ -309,7 +304,7 @@ void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refu
     struct evb_obstacle obstacle = refusal->share ? (struct evb_obstacle){0} : refusal->obstacle;
     uint32_t type = evb_event_type_hash(refusal->event);
     bool is_first = atomic_load(&run->loss) == EVB_FLOW_NO_LOSS;
-    bool is_required = !obstacle.bus || !is_optional(flow_of(input), identify(obstacle), type);
+    bool is_required = !obstacle.bus || !is_optional(evb_flow_of(input), identify(obstacle), type);
     if (is_first || is_required) {
         atomic_store(&run->type, type);
         atomic_store(&run->refused_by, identify(obstacle));
@@ -318,7 +313,7 @@ void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refu
     if (!is_required)
         return;
     evb_shortage_note_outage(input, refusal->interrupted_us);
-    set_obstacle(flow_of(input), obstacle);
+    set_obstacle(evb_flow_of(input), obstacle);
     bool lasts = is_lasting(input, refusal);
     atomic_store(&run->loss, obstacle.backlog
                                  ? (lasts ? EVB_FLOW_BACKLOG_TOO_SMALL : EVB_FLOW_BACKLOG_FULL)
@@ -340,7 +335,7 @@ void evb_shortage_note_publish(struct evb_input *input, const evbus_event *event
 void evb_shortage_remember(const struct evb_input *input)
 {
     int64_t began_us = atomic_load(&input->run.began_us), now_us = evb_clock_mono_us();
-    bool counts = !atomic_load(&flow_of(input)->is_stuck);
+    bool counts = !atomic_load(&evb_flow_of(input)->is_stuck);
     uint64_t own = (uint64_t)input->run.shortages + (counts && input->run.shortages < ALONE_FROM);
     bool was_alone = counts && input->run.shortages == ALONE_FROM && began_us;
     if (own)
@@ -353,7 +348,7 @@ void evb_shortage_remember(const struct evb_input *input)
  * that one member of a cycle sees it. */
 static bool wait_for_room(const struct evb_input *input)
 {
-    struct evb_flow *flow = flow_of(input);
+    struct evb_flow *flow = evb_flow_of(input);
     atomic_store(&flow->paused, true);
     if (waits_for_itself(flow)) {
         evb_shortage_forget(flow);
@@ -379,7 +374,7 @@ bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *resu
     enum evb_flow_loss loss = (enum evb_flow_loss)atomic_load(&refused->run.loss);
     const void *ignored = atomic_load(&refused->run.refused_by);
     if (loss == EVB_FLOW_NO_LOSS && ignored && !batch)
-        add_credit(flow_of(input), ignored, atomic_load(&input->run.type), -1);
+        add_credit(evb_flow_of(input), ignored, atomic_load(&input->run.type), -1);
     if (loss == EVB_FLOW_NO_LOSS || result->permanent)
         return false;
     bool passes = loss == EVB_FLOW_OUTBOX_FULL || loss == EVB_FLOW_BACKLOG_FULL;
@@ -390,16 +385,16 @@ bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *resu
     if (passes)
         evb_shortage_remember(input);
     else
-        atomic_store(&flow_of(input)->floor_ms, 0);
+        atomic_store(&evb_flow_of(input)->floor_ms, 0);
     atomic_store(&input->run.excused, passes);
-    flow_of(input)->all->report(input->sub, loss);
+    evb_flow_of(input)->all->report(input->sub, loss);
     return passes;
 }
 
 void evb_shortage_finish(const struct evb_input *input)
 {
     const struct evb_run *run = &input->run;
-    struct evb_flow *flow = flow_of(input);
+    struct evb_flow *flow = evb_flow_of(input);
     const void *obstacle = atomic_load(&run->refused_by);
     if ((!obstacle && !atomic_load(&flow->expected) && !atomic_load(&flow->floor_ms)) ||
         atomic_load(&run->failures))

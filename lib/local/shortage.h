@@ -18,6 +18,11 @@ struct evb_refusal { /* of a publish call; the pointers are borrowed */
     int64_t interrupted_us; /* as for evb_shortage_note_outage() */
 };
 
+static inline struct evb_flow *evb_flow_of(const struct evb_input *input)
+{
+    return input->sub->extra->flow;
+}
+
 /* The input of this event was created. Locks may be held. */
 void evb_shortage_arrive(struct evb_input *input, const evbus_event *event);
 void evb_shortage_begin(struct evb_input *input); /* its run begins, in a pull or a handler call */
