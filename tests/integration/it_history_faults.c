@@ -135,6 +135,7 @@ static void pause_clients(void)
 static void flush_all(void)
 {
     command("FLUSHALL");
+    let_pass(20); /* the next acknowledgements may all be those of earlier events */
     let_be_acked(20);
 }
 
