@@ -464,11 +464,11 @@ static int fail_first_key(evbus_sub *sub, evbus_event *event, void *user)
     return event_numbers(event, &key, &number) && key == 0 ? -1 : recorder_handle(sub, event, user);
 }
 
-static void join_with_failing_key(void)
+static void join_with_failing_key(const char *options)
 {
     bus_end(worker);
     worker = open_connected("group.retry.delay", "30m");
-    join_with("", fail_first_key, &handled);
+    join_with(options, fail_first_key, &handled);
 }
 
 /* With an exact type, each event of the key awaits its own retry. */
@@ -476,7 +476,7 @@ START_TEST(a_failing_key_does_not_stop_the_others)
 {
     begin(_i);
     publish(KEYS * (WINDOW + 100));
-    join_with_failing_key();
+    join_with_failing_key("");
     publish(KEYS);
     await_handled(total - published[0]);
     if (kind->is_ordered)
@@ -485,6 +485,8 @@ START_TEST(a_failing_key_does_not_stop_the_others)
 }
 END_TEST
 
+/* The backlog has up to 8 MiB of blocked jobs, 4 MiB of waiting ones, and those in flight. Without
+ * size=, the number in flight depends on the handler's speed. */
 START_TEST(blocked_jobs_are_bounded_by_size)
 {
     enum { BYTES = 200000, MIB = (1 << 20) / BYTES };
@@ -496,7 +498,7 @@ START_TEST(blocked_jobs_are_bounded_by_size)
         evbus_event_unref(event);
         ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
     }
-    join_with_failing_key();
+    join_with_failing_key("size=2");
     for (struct wait wait = wait_for(SOON); backlog() < 6 * MIB;)
         ck_assert_msg(wait_more(&wait), "only %lld jobs were copied", backlog());
     for (struct wait wait = watch_for(1000); wait_more(&wait);)
