@@ -39,10 +39,10 @@ static int note(const char *path, const char *position)
     return 0;
 }
 
-/* The position of the newest stored event; "" if there is none. */
+/* The position of the event that was stored last; "" if there is none. */
 static int find_end(evbus *bus, char *end, size_t room)
 {
-    evbus_list *list = evbus_history(bus, "limit=1", TIMEOUT_MS);
+    evbus_list *list = evbus_history(bus, "order=position limit=1", TIMEOUT_MS);
     if (!list)
         return -1;
     const char *position =

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 static void contains(const char *text, const char *part)
@@ -217,6 +218,30 @@ START_TEST(replay)
     server_command(server, "FLUSHALL");
     publish_and_flush(bus, "t.c", "5", "6");
     expect_replay(place, "evbus.gap\nt.c 5\nt.c 6\n");
+    evbus_free(bus);
+    server_free(server);
+}
+END_TEST
+
+/* The history ends with the event that was stored last, whatever its timestamp. */
+START_TEST(replay_backdated)
+{
+    enum { WAIT_FOR_END_S = 30 }; /* replay.c gives up after that time */
+    struct server *server = server_start(NULL);
+    evbus *bus = server_bus(server, NULL);
+    char place[256];
+    snprintf(place, sizeof place, "%s/place", suite_folder());
+    use_server(server);
+    publish_and_flush(bus, "t.a", "1", "2");
+    evbus_event *old = evbus_event_new("t.old");
+    ck_assert_int_eq(evbus_event_set_time_us(old, (time(NULL) - 60) * 1000000LL), 0);
+    ck_assert_int_gt(evbus_publish_event(bus, old, 0), 0);
+    evbus_event_unref(old);
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(10000)), 0);
+    expect_replay(place, "t.a 1\nt.a 2\nt.old -\n");
+    time_t began = time(NULL);
+    expect_replay(place, "");
+    ck_assert_int_lt(time(NULL) - began, WAIT_FOR_END_S);
     evbus_free(bus);
     server_free(server);
 }
@@ -640,6 +665,7 @@ int main(int argc, char **argv)
     suite_add(suite, "queue_poll_alone", queue_poll_alone, 30);
     suite_add(suite, "queue_poll_and_redis", queue_poll_and_redis, 30);
     suite_add(suite, "replay", replay, 60);
+    suite_add(suite, "replay_backdated", replay_backdated, 60);
     suite_add(suite, "replay_without_redis", replay_without_redis, 30);
     suite_add(suite, "batch_analytics", batch_analytics, 30);
     suite_add(suite, "batch_analytics_and_redis", batch_analytics_and_redis, 30);
