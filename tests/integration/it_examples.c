@@ -230,7 +230,7 @@ START_TEST(replay_backdated)
     struct server *server = server_start(NULL);
     evbus *bus = server_bus(server, NULL);
     char place[256];
-    snprintf(place, sizeof place, "%s/place", suite_folder());
+    snprintf(place, sizeof place, "%s/backdated", suite_folder());
     use_server(server);
     publish_and_flush(bus, "t.a", "1", "2");
     evbus_event *old = evbus_event_new("t.old");
