@@ -165,6 +165,7 @@ START_TEST(unstored_events_are_reported_to_a_stopped_reader)
     bus_end(other);
     open_app("-xadd", "bus.name", "app");
     expect_published("t.a", NULL);
+    expect_history("lacking"); /* with Redis 6.2, the state changes after the report */
     set_user("app", "+xadd");
     expect_history("on");
     expect_published("t.a", NULL);
