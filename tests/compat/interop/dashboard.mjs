@@ -650,6 +650,7 @@ async function sharesQueries() {
 // ---- outages and tokens ----
 
 async function tellsOfAnOutage() {
+    equal(complaints.filter((text) => text.includes('status of 504')), []);
     await kill(redis);
     await shows('#redis.bad h2', /^Redis is unreachable since \d\d:\d\d:\d\d$/);
     await shows('#verdict', 'Fleet state unknown');
@@ -670,7 +671,8 @@ async function tellsOfAnOutage() {
     await view('events');
 }
 
-const isQuiet = () => equal(complaints.filter((text) => !text.includes('status of 503')), []);
+// Queries that Redis had not answered when it was killed get the status 504.
+const isQuiet = () => equal(complaints.filter((text) => !/status of 50[34]/.test(text)), []);
 
 async function comesBackByItself() {
     await kill(gateway);
