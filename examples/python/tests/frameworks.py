@@ -63,6 +63,8 @@ class Jobs(WithRedis):
 
         def handle(event: evbus.Event) -> None:
             started.append(event.data)
+            if event.data == "last":
+                return
             try:
                 job(event)
             finally:
@@ -72,7 +74,8 @@ class Jobs(WithRedis):
             bus.subscribe("order", handle, group="billing", concurrency=1, retries=0).wait(30)
             for number in range(JOBS):
                 bus.publish("order", number)
-            until(lambda: len(started) == JOBS, 60)
+            bus.publish("order", "last")  # closing does not wait for what follows a failed call
+            until(lambda: started == [*range(JOBS), "last"], 60)
         lines = [call.args[0].getMessage() for call in log.call_args_list]
         return [line for line in lines if "keep_thread_locals=True" in line]
 
