@@ -24,7 +24,7 @@ static bool may_have(const struct evbus *bus, const evbus_sub *sub, const evbus_
 {
     const struct evb_partition *part =
         evb_partition_of(bus->partition, event->type.ptr, event->type.length);
-    int64_t since_ms = evb_recovery_server_ms(&part->redis.recovery, sub->created_ms);
+    int64_t since_ms = evb_server_clock_time_ms(&part->redis.recovery.clock, sub->created_ms);
     return evb_interest_is_live(sub->entry->via, part) && (int64_t)event->position.ms >= since_ms;
 }
 

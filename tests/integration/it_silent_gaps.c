@@ -90,6 +90,18 @@ static void expect_gaps(struct peer *peer, const char *want, bool whole)
     ck_assert_msg(whole ? !strcmp(got, want) : !!strstr(got, want), "%s, not %s", got, want);
 }
 
+static void forget_gaps(struct peer *peer)
+{
+    pthread_mutex_lock(&peer->lock);
+    peer->gaps[0] = '\0';
+    pthread_mutex_unlock(&peer->lock);
+}
+
+static bool leads(void *sub)
+{
+    return evbus_sub_stat(sub, "leading") > 0;
+}
+
 static bool is_recorded(void *type)
 {
     char *text = server_text(server, "HGET " STATE " dropped");
@@ -254,6 +266,45 @@ START_TEST(loss_is_recorded_after_the_checkpoint_has_passed_it)
     plant_record(lost_ms);
     resume(kinds[_i + 1]);
     expect_only(&subscriber, "dropped t.a,");
+    stop();
+}
+END_TEST
+
+/* A slow reply makes a subscription seem older than a loss that the bus knew before it. A loss that
+ * ends in the future has the same effect. */
+START_TEST(loss_known_before_the_restart_is_a_gap)
+{
+    start(NULL, NULL);
+    subscribe(&subscriber, "t.*", kinds[_i + 1]);
+    close_peer(&subscriber);
+    plant_record(now_ms() + 600000);
+    open_peer(&subscriber, "sub", NULL, NULL);
+    expect_only(&subscriber, ""); /* the bus has now read the record */
+    forget_gaps(&subscriber);
+    subscribe(&subscriber, "t.*", kinds[_i + 1]);
+    expect_only(&subscriber, "dropped t.a,");
+    stop();
+}
+END_TEST
+
+START_TEST(successor_gets_a_gap_once)
+{
+    struct peer holder;
+    start("outbox.age", "20ms");
+    open_peer(&holder, "sub", NULL, NULL);
+    subscribe(&holder, "t.*", "leader=l");
+    evbus_sub *next =
+        bus_subscribe(subscriber.bus, "t.*", "leader=l", handle_count, &subscriber.events);
+    expect_subscribed(next, NULL);
+    lose("t.a");
+    expect_gaps(&subscriber, "dropped t.a,", true);
+    expect_only(&subscriber, "dropped t.a,"); /* the bus has read the record again */
+    forget_gaps(&subscriber);
+    close_peer(&holder);
+    ck_assert(until(leads, next, SOON));
+    bus_publish(subscriber.bus, "t.b", "1");
+    expect_count(&subscriber.events, 1, SOON);
+    expect_only(&subscriber, "");
     stop();
 }
 END_TEST
@@ -626,6 +677,8 @@ int main(int argc, char **argv)
     add(suite, "overflow", overflow_is_a_gap, 2);
     add(suite, "reconnecting", reconnecting_subscriber_gets_the_gap, 1);
     add(suite, "restarted", restarted_subscriber_gets_the_gap, KINDS);
+    add(suite, "known_before", loss_known_before_the_restart_is_a_gap, KINDS - 1);
+    add(suite, "successor", successor_gets_a_gap_once, 1);
     add(suite, "new", new_subscriber_gets_no_gap, KINDS);
     add(suite, "late_record", loss_is_recorded_after_the_checkpoint_has_passed_it, KINDS - 1);
     add(suite, "later", later_subscriber_gets_no_gap_after_a_restart, 2 * KINDS);

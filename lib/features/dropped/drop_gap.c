@@ -17,6 +17,7 @@ enum { LINES_MOST = 32 };
 
 struct line {
     int64_t stamp_ms, from_ms, to_ms; /* Unix time of the server */
+    int64_t told_ms;                  /* monotonic: reported for subscriptions created until then */
     bool own;                         /* this bus has delivered the events locally */
     char pattern[EVB_TYPE_MAX + 1];
 };
@@ -54,17 +55,11 @@ static bool matches(const struct line *line, const evbus_sub *sub)
            evb_patterns_may_overlap(line->pattern, sub->entry->pattern);
 }
 
-static bool has_existed(const struct record *record, const struct line *line, const evbus_sub *sub)
-{
-    return evb_recovery_server_ms(evb_redis_recovery(&record->part->redis), sub->created_ms) <=
-           line->to_ms;
-}
-
-/* Whether the line is about the time between the subscription's start and its creation. */
-static bool precedes(const struct evb_drop_start *start, const struct line *line)
+/* Whether the line is about the time since the subscription's start, and is yet to be reported. */
+static bool is_owed(const struct evb_drop_start *start, const struct line *line)
 {
     return start->known && line->to_ms >= start->ms && line->stamp_ms >= start->since_ms &&
-           matches(line, start->sub) && !has_existed(start->record, line, start->sub);
+           matches(line, start->sub) && start->sub->created_ms > line->told_ms;
 }
 
 static struct evb_gap gap_of(const struct line *line, const char *pattern)
@@ -89,19 +84,22 @@ static bool report_to_sub(const evbus_sub *sub, const struct line *line)
     return sub->extra->missed != NULL;
 }
 
-/* One gap for the whole bus, however many subscriptions the line concerns. */
-static void report_line(const struct record *record, const struct line *line)
+/* One gap for the whole bus, however many subscriptions the line concerns. Which of them existed at
+ * its time is an estimate that each barrier changes, so the line keeps the result. */
+static void report_line(const struct record *record, struct line *line)
 {
+    const struct evb_recovery *recovery = evb_redis_recovery(&record->part->redis);
     struct evb_walk walk = evb_registry_walk(&record->part->bus->registry);
     bool any = walk.failed;
     while (evb_walk_next(&walk)) {
         const struct evb_drop_start *starts = walk.sub->extra->drop_starts;
-        if (starts && precedes(&starts[record->part->number], line))
+        if (matches(line, walk.sub) &&
+            evb_server_clock_time_ms(&recovery->clock, walk.sub->created_ms) <= line->to_ms)
+            line->told_ms = evb_max(line->told_ms, walk.sub->created_ms);
+        else if (starts && is_owed(&starts[record->part->number], line))
             any = !report_to_sub(walk.sub, line) || any;
-        else
-            any = any || (matches(line, walk.sub) && has_existed(record, line, walk.sub));
     }
-    if (any)
+    if (any || line->told_ms)
         report_to_bus(record, line);
 }
 
@@ -113,7 +111,7 @@ static void set_start(struct evb_drop_start *start, int64_t ms)
     start->known = true;
     start->ms = ms;
     for (int i = record->count - 1; i >= 0; i--)
-        if (precedes(start, &record->lines[i]) && !report_to_sub(start->sub, &record->lines[i]))
+        if (is_owed(start, &record->lines[i]) && !report_to_sub(start->sub, &record->lines[i]))
             report_to_bus(record, &record->lines[i]);
 }
 
@@ -209,11 +207,16 @@ static int parse(const char *text, const char *own_node, struct line lines[LINES
 /* Takes `lines`. After a rollback, the newest stamp can be lower than before; then all are new. */
 static void replace(struct record *record, struct line *lines, int count)
 {
-    int64_t seen_ms = record->count ? record->lines[0].stamp_ms : 0;
+    struct line *old = record->lines;
+    int64_t seen_ms = record->count ? old[0].stamp_ms : 0;
     int fresh = 0;
     while (fresh < count && (lines[fresh].stamp_ms > seen_ms || lines[0].stamp_ms < seen_ms))
         fresh++;
-    evb_free(record->lines);
+    for (int i = fresh; i < count; i++)
+        for (int j = 0; j < record->count; j++)
+            if (old[j].stamp_ms == lines[i].stamp_ms && !strcmp(old[j].pattern, lines[i].pattern))
+                lines[i].told_ms = old[j].told_ms;
+    evb_free(old);
     record->lines = lines;
     record->count = count;
     while (fresh > 0)

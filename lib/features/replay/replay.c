@@ -194,7 +194,7 @@ static void on_lost(const struct evb_lost *lost, void *user)
 {
     struct evb_replay *replay = user;
     int64_t created_ms =
-        evb_recovery_server_ms(evb_replay_recovery(replay), replay->sub->created_ms);
+        evb_server_clock_time_ms(&evb_replay_recovery(replay)->clock, replay->sub->created_ms);
     if (lost->loss == EVB_LOSS_FLUSHED && replay->from.kind == EVB_MOMENT_NOW)
         evb_progress_limit_origin(&replay->progress, (uint64_t)created_ms); /* see start.c */
     if (lost->loss == EVB_LOSS_FLUSHED || lost->loss == EVB_LOSS_ROLLED_BACK)
@@ -565,8 +565,8 @@ static void on_link_down(struct evb_partition *part)
 static void fall_behind(struct evb_replay *replay, const evbus_event *event)
 {
     if (!replay->planned && evb_position_is_none(replay->progress.origin))
-        replay->progress.origin.ms =
-            (uint64_t)evb_recovery_server_ms(evb_replay_recovery(replay), replay->sub->created_ms);
+        replay->progress.origin.ms = (uint64_t)evb_server_clock_time_ms(
+            &evb_replay_recovery(replay)->clock, replay->sub->created_ms);
     evb_progress_fall_behind(&replay->progress, event);
     evb_position_store(&replay->unread, event->position);
     replay->lags = true;

@@ -22,7 +22,7 @@ static void start_bookmark_at_time(struct evb_replay *replay)
 {
     struct evb_position at = evb_replay_start_position(replay);
     if (replay->from.kind == EVB_MOMENT_NOW &&
-        !evb_recovery_server_ms(evb_replay_recovery(replay), 1))
+        !evb_server_clock_time_ms(&evb_replay_recovery(replay)->clock, 1))
         at.ms -= CLOCK_SKEW_MS;
     evb_bookmark_move(replay->bookmark, index_of(replay), at);
 }

@@ -9,7 +9,7 @@ static int64_t made_ms(int64_t created_ms, const struct evb_recovery *recovery)
 {
     const struct evb_stream_facts *facts = &recovery->stream->facts;
     int64_t back_ms = (int64_t)facts->last.ms - facts->server_ms;
-    int64_t ms = evb_recovery_server_ms(recovery, created_ms);
+    int64_t ms = evb_server_clock_time_ms(&recovery->clock, created_ms);
     if (!ms) /* there is no history: this machine's time */
         return evb_clock_us() / 1000 - evb_clock_mono_ms() + created_ms;
     if (back_ms <= 0 || ms >= (int64_t)facts->last.ms)

@@ -169,11 +169,6 @@ bool evb_recovery_reads(const struct evb_recovery *recovery)
     return recovery->waiting || recovery->reader.running;
 }
 
-int64_t evb_recovery_server_ms(const struct evb_recovery *recovery, int64_t mono_ms)
-{
-    return evb_server_clock_time_ms(&recovery->clock, mono_ms);
-}
-
 void evb_recovery_facts(struct evb_recovery *recovery)
 {
     const struct evb_stream_facts *facts = &recovery->stream->facts;
@@ -235,7 +230,8 @@ void evb_recovery_place(struct evb_recovery *recovery, int64_t since_ms)
     struct evb_cursor *cursor = &recovery->cursor;
     recovery->waiting = true;
     if (!cursor->known && since_ms) {
-        evb_cursor_set_time(cursor, facts->epoch, evb_recovery_server_ms(recovery, since_ms));
+        evb_cursor_set_time(cursor, facts->epoch,
+                            evb_server_clock_time_ms(&recovery->clock, since_ms));
         hear_early(recovery);
     }
     if (!cursor->known) {

@@ -92,8 +92,7 @@ bool evb_recovery_again(struct evb_recovery *recovery, bool itself);
 uint64_t evb_recovery_horizon_ms(const struct evb_recovery *recovery);
 /* The end of a gap that lasts until now. It covers the events before a step back of the clock. */
 int64_t evb_recovery_gap_end_ms(const struct evb_recovery *recovery);
-/* Short for evb_server_clock_now_ms() and evb_server_clock_time_ms(). */
+/* Short for evb_server_clock_now_ms(). */
 int64_t evb_recovery_now_ms(const struct evb_recovery *recovery);
-int64_t evb_recovery_server_ms(const struct evb_recovery *recovery, int64_t mono_ms);
 
 #endif

@@ -339,7 +339,7 @@ START_TEST(away_at_first)
     ck_assert_int_eq(open_redis(), 0);
     want("a", false);
     ck_assert(!evb_recovery_knows(&redis.recovery));
-    ck_assert_int_eq(evb_recovery_server_ms(&redis.recovery, evb_clock_mono_ms()), 0);
+    ck_assert_int_eq(evb_server_clock_time_ms(&redis.recovery.clock, evb_clock_mono_ms()), 0);
     evb_recovery_away(&redis.recovery);
     ck_assert(redis.recovery.waiting);
     since_ms = evb_clock_mono_ms() - 1000;
