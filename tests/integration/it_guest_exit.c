@@ -223,6 +223,8 @@ static int return_from_main(const char *socket)
 {
     snprintf(guest.socket, sizeof guest.socket, "%s", socket);
     alarm(CHILD_SECONDS);
+    /* The publishers can fill an outbox, and by default the bus reports that on standard error. */
+    setenv("EVBUS_LOG_STDERR", "no", 1);
     return get_going() ? STATUS : 99;
 }
 
