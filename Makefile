@@ -1,7 +1,7 @@
 # libevbus. `make help` lists the targets. The order of SRC is the layering of the house: a file uses only
 # headers and symbols of files that stand before it (make check-structure), and it is the order to read them in.
 
-SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c err.c alloc.c pool.c clock.c fork.c ending.c rand.c \
+SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c secret.c err.c alloc.c pool.c clock.c fork.c ending.c rand.c \
 		sha1.c buf.c plain_text.c json.c json_path.c json_write.c last_resort.c log.c map.c \
 		pending.c prefetch.c histogram.c metrics.c drop.c thread.c loop.c timer.c wait.c workers.c ahead.c) \
 	$(addprefix lib/event/, match.c position.c event_uuid.c event.c event_cause.c event_number.c \
@@ -122,6 +122,7 @@ OBJ := $(SRC:%.c=$(B)/%.o) $(B)/gen/scripts.o
 EXAMPLES := $(patsubst examples/%.c,$(B)/%,$(wildcard examples/*.c))
 TOOL_OBJ := $(patsubst %.c,$(B)/%.o,$(wildcard examples/tools/evbus/*.c examples/tools/evbus/*/*.c))
 GATEWAY_OBJ := $(patsubst %.c,$(B)/%.o,$(wildcard examples/tools/gateway/*.c))
+SHARED_TOOL_OBJ := $(addprefix $(B)/examples/tools/evbus/, arguments.o flow.o)
 
 all: lib $(if $(TOOL_OBJ),$(B)/evbus) $(EXAMPLES) gateway testing $(B)/man.ok
 
@@ -234,7 +235,7 @@ WEB_CFLAGS = $(eval WEB_CFLAGS := $(shell $(PKG_CONFIG) --cflags libwebsockets))
 WEB_LIBS = $(eval WEB_LIBS := $(shell $(PKG_CONFIG) --libs libwebsockets))$(WEB_LIBS)
 $(GATEWAY_OBJ): PROGRAM_CFLAGS += $(WEB_CFLAGS)
 
-$(B)/evbus-gateway: $(GATEWAY_OBJ) $(B)/examples/tools/evbus/flow.o $(B)/libevbus.a
+$(B)/evbus-gateway: $(GATEWAY_OBJ) $(SHARED_TOOL_OBJ) $(B)/libevbus.a
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) $(WEB_LIBS) -pthread
 
 # evbus_config(5) comes from its template and the table of settings; make check compares.

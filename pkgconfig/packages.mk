@@ -8,9 +8,9 @@ shared: lib $(B)/shared/evbus $(B)/man.ok
 	+@$(if $(LUA),$(MAKE) --no-print-directory $(B)/libevbus-test.a $(B)/$(MODULE),:)
 
 $(B)/shared/evbus: $(TOOL_OBJ)
-$(B)/shared/evbus-gateway: $(GATEWAY_OBJ) $(DASHBOARD_OBJ) $(B)/examples/tools/evbus/flow.o $(B)/lib/base/plain_text.o
+$(B)/shared/evbus-gateway: $(GATEWAY_OBJ) $(DASHBOARD_OBJ) $(SHARED_TOOL_OBJ) $(B)/lib/base/plain_text.o
 $(B)/shared/evbus-gateway: MORE_LIBS = $(WEB_LIBS)
-$(B)/shared/evbus $(B)/shared/evbus-gateway: $(B)/$(SO_LINK)
+$(B)/shared/evbus $(B)/shared/evbus-gateway: $(B)/$(SO_LINK) $(B)/lib/base/secret.o
 	@mkdir -p $(@D)
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $(filter %.o,$^) -L$(B) -levbus \
 		$(SO_LIBS) $(JSON_LIBS) $(ICONV_LIBS) $(MORE_LIBS) -pthread

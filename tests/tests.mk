@@ -51,7 +51,7 @@ BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$
 # Exhaustive sweeps (each command, allocation, byte or step in turn), long runs under faults, and the other programs
 # that take the most processor time: check-all runs them.
 SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_herd it_explicit_random it_faults \
-	it_tool_search \
+	it_tool_search it_canary \
 	it_group_faults it_history_faults it_history_query it_history_filter it_later_failover it_large it_full it_memory \
 	it_history_recovery it_history_gaps it_replay_last it_outbox_restore it_output_limit it_two_masters it_tls_rotate \
 	it_addresses it_diagnosis it_doctor it_slow it_hostile it_guest_exit it_guest_races it_tool_guest it_workers_end test_script_trim \

@@ -1,6 +1,7 @@
 /* err.c - the thread's last error and the table of codes. Any thread. */
 #include "base/err.h"
 #include "base/platform.h"
+#include "base/secret.h"
 #include <errno.h>
 #include <evbus.h>
 #include <stdarg.h>
@@ -38,6 +39,7 @@ __attribute__((format(printf, 2, 0))) static void set_last(int code, const char 
                                                            va_list args)
 {
     vsnprintf(last.text, sizeof last.text, format, args);
+    evb_secret_mask_message(last.text);
     last.code = code;
     last.missing = 0;
     evb_fail_by_obstacle(EVBUS_OBSTACLE_NONE, 0);

@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/json.h"
 #include "base/last_resort.h"
+#include "base/secret.h"
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -119,6 +120,7 @@ void evb_log(struct evb_log *log, int level, const char *format, ...)
     va_start(args, format);
     evb_ascii_vformat(line + n, sizeof line - (size_t)n, format, args);
     va_end(args);
+    evb_secret_mask_message(line);
     evb_text_tame(line); /* words of peers must not forge lines, nor drive a terminal */
     if (!early || !keep_line(log->early, level, line))
         send_line(log, level, line);
@@ -145,6 +147,7 @@ void evb_log_last_resort(struct evb_log *log, const char *text)
     if (!evb_log_is_unchosen(log))
         return;
     snprintf(line, sizeof line - 1, "libevbus: %s: %.900s", log->name, text);
+    evb_secret_mask_message(line);
     evb_text_tame(line);
     size_t length = strlen(line);
     line[length] = '\n';

@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/platform.h"
+#include "base/secret.h"
 #include "config/config_value.h"
 #include "config/encoding.h"
 #include "config/hosts.h"
@@ -216,9 +217,18 @@ static int host_assign(evbus_config *config, const char *label, const char *orig
 }
 
 /* The values of these settings appear in the dump, in logs and in error messages. */
-static bool must_hold_no_secret(enum evb_cfg id)
+static bool has_misplaced_secret(enum evb_cfg id, const char *text)
 {
-    return id > EVB_CFG_REDIS_URL && id <= EVB_CFG_TLS_MIN_VERSION && !rows[id].secret;
+    bool is_read = id == EVB_CFG_REDIS_PATH || id == EVB_CFG_REDIS_PASSWORD_FILE ||
+                   (id >= EVB_CFG_TLS_CA_FILE && id <= EVB_CFG_TLS_KEY_FILE);
+    bool is_for_connecting = id > EVB_CFG_REDIS_URL && id <= EVB_CFG_TLS_MIN_VERSION;
+
+    if (is_read && evb_secret_is_in_path(text))
+        return true;
+    if (id == EVB_CFG_TLS_SERVER_NAME)
+        return evb_secret_is_in_value(text);
+    return (is_for_connecting || id == EVB_CFG_OUTBOX_FILE) && !rows[id].secret &&
+           evb_secret_find(text, strlen(text));
 }
 
 static int text_assign(evbus_config *config, enum evb_cfg id, const char *label, const char *origin,
@@ -233,7 +243,7 @@ static int text_assign(evbus_config *config, enum evb_cfg id, const char *label,
         error = evb_fail(EVBUS_EINVAL, "%s: a path has no \"://\"; put a URL in redis.url", label);
     if (!error && (id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES))
         error = hosts_check(label, text);
-    if (!error && must_hold_no_secret(id) && evb_secret_find(text, strlen(text)))
+    if (!error && has_misplaced_secret(id, text))
         error = evb_fail(EVBUS_EINVAL,
                          "%s: the value contains a password or a private key; use redis.url, "
                          "redis.password or the path of a file",

@@ -2,6 +2,7 @@
 #include "config/config_lines.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/secret.h"
 #include "base/platform.h"
 #include "config/encoding.h"
 #include <errno.h>
@@ -12,6 +13,9 @@
 /* Reads up to `room` bytes. */
 static int file_read(const char *path, char *text, size_t room, size_t *length)
 {
+    if (evb_secret_is_in_path(path))
+        return evb_fail(EVBUS_ESYS, "no such file, and its name seems to contain a password: give "
+                                    "a path here, and a URL in redis.url");
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
     ssize_t n = fd < 0 ? -1 : 1;
 

@@ -9,6 +9,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/platform.h"
+#include "base/secret.h"
 #include "event/match.h"
 #include <evbus.h>
 #include <inttypes.h>
@@ -234,23 +235,6 @@ static void rule_text(char *out, size_t room, const struct evb_option *row)
     }
     snprintf(out, room, "%s%s%s", nouns[row->kind], range,
              examples[row->kind] ? examples[row->kind] : "");
-}
-
-const char *evb_secret_find(const char *text, size_t length)
-{
-    static const char *const marks[] = {"password=", "pwd=", "private key-"};
-    const char *last_at = evb_find_last(text, '@', length);
-
-    for (size_t at = 0; at < length; at++) {
-        const char *p = text + at;
-        size_t left = length - at;
-        if (last_at && last_at - p > 3 && memcmp(p, "://", 3) == 0)
-            return p + 3;
-        for (size_t i = 0; i < EVB_COUNT(marks); i++)
-            if (left > strlen(marks[i]) && evb_ascii_equal_n(p, marks[i], strlen(marks[i])))
-                return p + strlen(marks[i]);
-    }
-    return NULL;
 }
 
 void evb_shown(char out[EVB_SHOWN], const char *text, size_t length)

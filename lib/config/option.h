@@ -59,10 +59,6 @@ int evb_value_by_type(const char *choices, const char *text, const char *type, s
 /* The one of `names` nearest to `text` (edit distance at most 3), or NULL. */
 const char *evb_nearest(const char *text, const char *const *names, size_t count);
 
-/* Where a secret seems to begin: in a URL with an '@', after "password=", or in a PEM key. NULL:
- * nowhere. */
-const char *evb_secret_find(const char *text, size_t length);
-
 enum { EVB_SHOWN = 48 };
 /* Text from outside for a sentence: shortened, without control characters. It ends where a password
  * may follow, such as behind a URL's "://". */

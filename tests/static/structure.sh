@@ -79,16 +79,16 @@ features_use_access() {
     ! grep -rnE '(^|[^_[:alnum:]]|>)redis->|part(s\[[^]]*\])?->redis\.' lib/features
 }
 
-# Packages link the programs with libevbus.so. The gateway has its own copy of plain_text.o, which must stand alone.
+# Packages link the programs with libevbus.so. Their own copies of plain_text.o and secret.o must stand alone.
 programs_use_public_api() {
     local private='\b(evb|EVB)_\w+' folders
     folders=$(basename -a lib/*/ | paste -sd '|')
     ! {
         grep -rnE --include='*.[ch]' "^#include [\"<](.*/lib/|($folders)/)" examples/tools examples/*.c |
-            grep -v '^examples/tools/gateway/.*/plain_text\.h"$'
+            grep -vE '^examples/tools/.*/(plain_text|secret)\.h"$'
         grep -rnoE --include='*.[ch]' "$private" examples/tools examples/*.c |
-            grep -vwFf <(grep -oE "$private" lib/base/plain_text.h)
-        nm -u "$B/lib/base/plain_text.o" | grep evb
+            grep -vwFf <(grep -ohE "$private" lib/base/{plain_text,secret}.h)
+        nm -u "$B"/lib/base/{plain_text,secret}.o | grep ' evb'
     } | grep .
 }
 

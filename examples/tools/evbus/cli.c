@@ -1,5 +1,7 @@
 /* cli.c - flags and help. Main thread. */
 #include "cli.h"
+#include "../../../lib/base/secret.h"
+#include "arguments.h"
 #include "portable.h"
 #include "print.h"
 #include "progress.h"
@@ -83,6 +85,7 @@ __attribute__((format(printf, 1, 0))) static void say(const char *format, va_lis
 {
     char line[1024];
     vsnprintf(line, sizeof line, format, args);
+    evb_secret_mask_message(line);
     print_scrub(line);
     flockfile(stderr);
     progress_erase();
@@ -108,14 +111,6 @@ void cli_note(const struct cli *cli, const char *format, ...)
     va_end(args);
 }
 
-/* Covers user and password of a URL. */
-static void hide_userinfo(char *text)
-{
-    char *secret = strstr(text, "://"), *end = secret ? strrchr(secret, '@') : NULL;
-    if (end)
-        memset(secret + 3, '*', (size_t)(end - secret - 3));
-}
-
 int cli_usage(const char *command, const char *format, ...)
 {
     char line[1024];
@@ -123,7 +118,9 @@ int cli_usage(const char *command, const char *format, ...)
     va_start(args, format);
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
-    hide_userinfo(line); /* it may quote a URL that has lost its flag */
+    char *url = strstr(line, "://"); /* it may quote a URL that has lost its flag */
+    if (url)
+        evb_secret_mask_value(url);
     cli_error("%s", line);
     fprintf(stderr, "evbus: try 'evbus help%s%s'\n", command ? " " : "", command ? command : "");
     return CLI_USAGE;
@@ -230,15 +227,6 @@ void cli_help_command(const struct cli_command *command)
 
 /* ---- flags ---- */
 
-/* ps(1) shows every command line to everybody: a password does not stay there longer than needed.
- */
-static void hide(const char *key, char *value)
-{
-    if (strstr(key, "password"))
-        memset(value, '*', strlen(value));
-    hide_userinfo(value);
-}
-
 static int set_pair(struct cli *cli, char *pair)
 {
     char *equals = strchr(pair, '=');
@@ -252,8 +240,8 @@ static int set_pair(struct cli *cli, char *pair)
     int rc = evbus_config_set(cli->config, pair, equals + 1);
     if (rc != 0)
         cli_error("%s", evbus_last_error());
-    hide(pair, equals + 1);
     *equals = '=';
+    argument_mask_pair(pair);
     return rc;
 }
 
@@ -264,7 +252,7 @@ static int take_setting(struct cli *cli, const struct cli_flag *flag, char *valu
     const char *meant = flag->letter == FLAG_INSECURE ? "none" : "yes"; /* without a value */
     int rc = evbus_config_set(cli->config, flag->key, value ? value : meant);
     if (value)
-        hide(flag->key, value);
+        argument_mask(flag->key, value);
     if (rc != 0)
         cli_error("%s", evbus_last_error());
     return rc;
@@ -430,11 +418,18 @@ static int check_for_urls(const struct cli *cli, const struct cli_command *comma
     bool has_data = command == &cli_pub || command == &cli_request;
     for (int i = 0; i < cli->count; i++) {
         const char *rest = strstr(cli->words[i], "://");
-        if (rest && strchr(rest, '@') && !(has_data && i == 1))
+        if (rest && evb_secret_is_in_value(rest) && !(has_data && i == 1))
             return cli_usage(command->name, "an argument is a URL with a user name or password: "
                                             "give the URL of Redis with --url");
     }
     return CLI_OK;
+}
+
+/* The library checks the flags that stand for a setting. */
+static bool is_misplaced_url(const struct cli_flag *flag, const char *value)
+{
+    return !flag->key && flag->value && strcmp(flag->value, "FILE") == 0 &&
+           evb_secret_is_in_path(value);
 }
 
 bool cli_uses_memory(const struct cli *cli)
@@ -459,6 +454,10 @@ int cli_parse(struct cli *cli, const struct cli_command *command, int argc, char
         int index = find(&tables, letter);
         if (index < 0) {
             cli->status = bad_flag(&tables, name, letter, argv[optind > 1 ? optind - 1 : 1]);
+            return -1;
+        }
+        if (is_misplaced_url(tables.flag[index], optarg)) {
+            cli->status = cli_usage(name, "--%s: " ARGUMENT_IS_NO_FILE, tables.flag[index]->name);
             return -1;
         }
         rc = index >= tables.own ? take(state, letter, optarg)

@@ -1,5 +1,7 @@
 /* settings.c - the command line. */
 #include "settings.h"
+#include "../../../lib/base/secret.h"
+#include "../evbus/arguments.h"
 #include <arpa/inet.h>
 #include <limits.h>
 #include <netinet/in.h>
@@ -25,8 +27,7 @@ struct option {
 /* A URL with a password may have been given in the wrong place. */
 static const char *shown(const char *word)
 {
-    const char *rest = strstr(word, "://");
-    return rest && strchr(rest, '@') ? "URL" : word;
+    return evb_secret_is_in_value(word) ? "URL" : word;
 }
 
 static void complain(const char *name, const char *value, const char *remedy)
@@ -221,20 +222,6 @@ static const struct option *find_option(const char *word, size_t length)
     return NULL;
 }
 
-/* ps(1) shows the command line to every user. */
-static void hide_password(char *value)
-{
-    char *from = strstr(value, "password="), *to = value + strlen(value);
-    if (from) {
-        from += strlen("password=");
-        memset(from, '*', (size_t)(to - from));
-    }
-    from = strstr(value, "://");
-    to = from ? strrchr(from, '@') : NULL;
-    if (to)
-        memset(from + 3, '*', (size_t)(to - from - 3));
-}
-
 /* --NAME VALUE or --NAME=VALUE: how many words it took, or 0. */
 static int parse_option(struct settings *settings, char **words)
 {
@@ -248,9 +235,15 @@ static int parse_option(struct settings *settings, char **words)
         fprintf(stderr, "evbus-gateway: --%s needs a value: %s\n", option->name, option->value);
         return 0;
     }
+    if (strcmp(option->value, "FILE") == 0 && evb_secret_is_in_path(value)) {
+        complain(option->name, value, ARGUMENT_IS_NO_FILE);
+        return 0;
+    }
     bool taken = option->take(settings, option, value);
-    if (option->take == take_url || option->take == take_set)
-        hide_password(value);
+    if (option->take == take_set)
+        argument_mask_pair(value);
+    else if (strcmp(option->value, "URL") == 0)
+        argument_mask(option->name, value);
     return taken ? (equals ? 1 : 2) : 0;
 }
 

@@ -197,15 +197,17 @@ static void say_refusal(struct doctor *doctor, const struct doctor_login *login,
         i++;
     bool sentinel = login == &doctor->sentinel_login && refusals[i].of_sentinel;
     const char *file = doctor_text(doctor, "redis.password.file");
+    /* The settings mask a name that may be a password. */
+    const char *key = login == &doctor->sentinel_login ? "sentinel.username" : "redis.username";
+    const char *user = doctor_text(doctor, key)[0] ? doctor_text(doctor, key) : doctor->user;
     if (!sentinel && file[0] && strcmp(refusals[i].prefix, "WRONGPASS") == 0)
         doctor_say(doctor, "login", refusals[i].state,
                    "not authenticated as %s: %s\nCorrect redis.username, or the password in %s "
                    "(redis.password.file); 'ACL LIST' shows an administrator all users",
-                   doctor->user, refusals[i].fault, file);
+                   user, refusals[i].fault, file);
     else
-        doctor_say(doctor, "login", refusals[i].state, "not authenticated as %s: %s\n%s",
-                   doctor->user, refusals[i].fault,
-                   sentinel ? refusals[i].of_sentinel : refusals[i].remedy);
+        doctor_say(doctor, "login", refusals[i].state, "not authenticated as %s: %s\n%s", user,
+                   refusals[i].fault, sentinel ? refusals[i].of_sentinel : refusals[i].remedy);
 }
 
 /* The command is HELLO 2, HELLO 2 AUTH user password, AUTH password or AUTH user password. */

@@ -1,0 +1,49 @@
+/* test_secret.c - errors and log lines mask credentials, and keep all other text. */
+#include "base/err.h"
+#include "base/log.h"
+#include "harness/suite.h"
+#include <stdio.h>
+#include <string.h>
+
+static const struct {
+    const char *text, *masked; /* NULL: unchanged */
+} messages[] = {
+    {"redis://app:hunter22@host:6379/0: no such file", "redis://****@host:6379/0: no such file"},
+    {"a://:p@x and \"b://u:p@ss@y\"", "a://**@x and \"b://****@y\""},
+    {"\"redis://host?PASSWORD=hunter22\": unknown", "\"redis://host?PASSWORD=****\": unknown"},
+    {"redis://host?password=a@b&c", "redis://****"},
+    {"redis://:apwd=b@host", "redis://****"},
+    {"write redis://:password@host or unix://user:password@/path", NULL},
+    {"redis://host needs +@all for id=user:bob@example.com", NULL},
+    {"://@ password= ...", NULL},
+};
+
+static void on_log(int level, const char *line, void *copy)
+{
+    (void)level;
+    snprintf(copy, EVB_LOG_LINE, "%s", line + strlen("bus: "));
+}
+
+START_TEST(messages_are_masked)
+{
+    struct evb_log log;
+    char line[EVB_LOG_LINE] = "";
+    evb_log_init(&log, "bus", EVBUS_LOG_WARNING);
+    evb_log_set(&log, -1, on_log, line);
+    for (size_t i = 0; i < sizeof messages / sizeof messages[0]; i++) {
+        const char *expected = messages[i].masked ? messages[i].masked : messages[i].text;
+        evb_fail(EVBUS_EINVAL, "%s", messages[i].text);
+        ck_assert_str_eq(evbus_last_error(), expected);
+        evb_log(&log, EVBUS_LOG_WARNING, "%s", messages[i].text);
+        ck_assert_str_eq(line, expected);
+    }
+    evb_log_fini(&log);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("secret");
+    suite_add(suite, "messages", messages_are_masked, 30);
+    return suite_run(suite, argc, argv);
+}
