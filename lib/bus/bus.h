@@ -146,7 +146,8 @@ struct evbus {
 
     struct evb_log log;
     struct evb_metrics metrics;
-    struct evb_drops *drops; /* owned, fixed after open */
+    struct evb_drops *drops;     /* owned, fixed after open */
+    struct evb_notices *notices; /* owned, from opening until teardown */
     struct evb_loop loop;
     struct evb_workers workers;
     struct evb_ahead ahead; /* for tests that move the clock */

@@ -25,6 +25,7 @@
 #include "bus/flow_control.h"
 #include "bus/flush.h"
 #include "bus/interest.h"
+#include "bus/notices.h"
 #include "bus/operation.h"
 #include "bus/rollback.h"
 #include "bus/subscribe.h"
@@ -124,6 +125,7 @@ static void finish(struct evbus *bus)
     abandon_outboxes(bus);
     if (atomic_load(&bus->state) == EVB_BUS_SEALED) /* else other threads may still publish */
         evb_spool_release(bus->spool);
+    evb_notices_stop(bus);
     evb_drops_flush(bus); /* while a queue can still carry the log */
     size_t count;
     evbus_sub **subs = evb_registry_close(&bus->registry, &count);
@@ -672,6 +674,7 @@ void evb_bus_teardown(struct evbus *bus)
     if (bus->cluster)
         evb_cluster_fini(bus->cluster);
     evb_features_free(bus);
+    evb_notices_close(bus);
     evb_timer_fini(&bus->closing.timer);
     evb_loop_fini(&bus->loop);
     EVB_PARTITIONS(bus, part)

@@ -1,6 +1,8 @@
 /* interest.c - who needs which channel. Loop only, but for the posting. */
 #include "bus/interest.h"
 #include "base/alloc.h"
+#include "bus/notices.h"
+#include <stdio.h>
 #include <string.h>
 
 static struct evb_map *map_of(struct evbus *bus, bool pattern)
@@ -59,10 +61,17 @@ static struct evb_via *via_get(struct evbus *bus, struct evb_partition *part, co
     return via;
 }
 
-static void show(const struct evb_via *via, struct evb_entry *entry)
+static void show(struct evbus *bus, const struct evb_via *via, struct evb_entry *entry)
 {
     evb_entry_set_wire(entry, via->wire,
                        via->wire == EVB_WIRE_REFUSED ? via->lacks : EVB_RIGHT_BOTH);
+    if (via->wire != EVB_WIRE_REFUSED)
+        return;
+    char permission[EVB_RIGHT_TEXT], text[EVB_LOG_LINE];
+    evb_interest_lacks(bus, entry, permission, sizeof permission);
+    snprintf(text, sizeof text, "the subscription to %.255s is refused: %.700s", entry->pattern,
+             permission);
+    evb_notice(bus, text);
 }
 
 static void enter(struct evbus *bus, struct evb_entry *entry)
@@ -88,7 +97,7 @@ static void enter(struct evbus *bus, struct evb_entry *entry)
     entry->via = via;
     evb_entry_ref(entry);
     evb_list_push(&via->entries, &entry->via_node);
-    show(via, entry);
+    show(bus, via, entry);
 }
 
 static void leave(struct evbus *bus, struct evb_entry *entry)
@@ -156,7 +165,7 @@ static void set_all(struct evbus *bus, struct evb_via *via)
                 : via->live == all ? EVB_WIRE_LIVE
                                    : EVB_WIRE_PENDING;
     EVB_LIST_EACH(&via->entries, node)
-        show(via, evb_container(node, struct evb_entry, via_node));
+        show(bus, via, evb_container(node, struct evb_entry, via_node));
 }
 
 static void set_state(struct evb_via *via, const struct evb_partition *part,

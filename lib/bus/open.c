@@ -21,6 +21,7 @@
 #include "bus/health.h"
 #include "bus/interest.h"
 #include "bus/metrics_text.h"
+#include "bus/notices.h"
 #include "bus/operation.h"
 #include "bus/own_writes.h"
 #include "bus/receive.h"
@@ -107,6 +108,7 @@ static void on_redis_state(enum evb_redis_state from, enum evb_redis_state to, c
 {
     struct evb_partition *part = user;
     struct evbus *bus = part->bus;
+    evb_notices_on_state(part, from, to);
     if (from == EVB_REDIS_READY) {
         bool breaks = to != EVB_REDIS_CLOSING && is_whole(part);
         evb_count(&bus->metrics, EVB_COUNT_disconnects, breaks);
@@ -534,6 +536,7 @@ static void start_job(struct evb_job *job)
     struct evbus *bus = evb_container(job, struct evbus, start_job);
     const char *ignored;
     evb_bus_warn(bus);
+    evb_notices_start(bus);
     check_format(bus);
     if (uses_memory(bus))
         evb_bus_advise(bus, evb_memory_advice());
@@ -581,7 +584,7 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
     bus->loop.user = bus;
     evb_simulate_init(bus);
     if (evb_ahead_join(&bus->ahead, &bus->loop, &bus->workers) != 0 || evb_drops_open(bus) != 0 ||
-        evb_flow_control_init(bus) != 0 ||
+        evb_notices_open(bus) != 0 || evb_flow_control_init(bus) != 0 ||
         evb_recent_init(&bus->recent, (uint32_t)number(bus, EVB_CFG_HISTORY_LOCAL_EVENTS)) != 0 ||
         open_partitions(bus) != 0 || evb_features_open(bus) != 0 || evb_restore_open(bus) != 0 ||
         evb_closing_init(bus) != 0)
