@@ -788,6 +788,28 @@ START_TEST(cause_ids)
 }
 END_TEST
 
+/* An operator of one version skips the event that blocks a holder of the other. */
+START_TEST(skip_requests)
+{
+    struct child admin, holder;
+    setup(_i % 2, false);
+    start(&admin, first_kind, "");
+    start(&holder, second_kind, "lease.ttl=6s");
+    tell(&holder, "sub work fail task %s=reports retries=100", _i / 2 ? "leader" : "durable");
+    tell(&admin, "schedule task 1 0");
+    tell(&admin, "schedule task 2 0");
+    for (struct wait w = wait_for(FAST_MS); await(&holder, NULL, "work", 1, 1).most < 2;)
+        ck_assert_msg(wait_more(&w), "the event is not retried");
+    ck_assert_int_eq(tell(&holder, "marks work 2")[1], '0');
+
+    tell(&admin, "skip reports 1");
+    await(&holder, NULL, "work", 2, 2);
+    finish(&admin);
+    finish(&holder);
+    teardown();
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -828,5 +850,7 @@ int main(int argc, char **argv)
         add(suite, "returned_jobs", returned_jobs, 2);
         add(suite, "cause_ids", cause_ids, 2);
     }
+    if (release_is_at_least("0.6.0"))
+        add(suite, "skip_requests", skip_requests, 4);
     return suite_run(suite, argc, argv);
 }

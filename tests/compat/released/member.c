@@ -28,6 +28,7 @@
  *   durables                     the durable subscriptions and leaders in the index, as JSON
  *   caused TYPE CAUSE DELAY_MS   an event with this cause id
  *   cause TAG                    the cause id of the last event
+ *   skip NAME ID                 skips the event that blocks a durable subscription or leader
  *   cost SIZE REPORT             the outbox bytes that one more event with so much data takes
  *   close                        ends the bus
  */
@@ -286,6 +287,15 @@ static void publish_caused(const char *words)
 }
 #endif
 
+#if EVBUS_VERSION_NUMBER >= 0x000600
+static void skip(const char *words)
+{
+    char name[64] = "", id[16] = "";
+    sscanf(words, "%63s %15s", name, id);
+    say_result(evbus_durable_skip(bus, name, id, WAIT_MS));
+}
+#endif
+
 static void ignore_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
 {
     (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
@@ -430,6 +440,10 @@ int main(void)
             publish_caused(rest);
         else if (!strcmp(verb, "cause"))
             say_recorded(find(rest)->cause);
+#endif
+#if EVBUS_VERSION_NUMBER >= 0x000600
+        else if (!strcmp(verb, "skip"))
+            skip(rest);
 #endif
         else if (!strcmp(verb, "close"))
             close_bus();
