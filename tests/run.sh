@@ -11,6 +11,7 @@
 # EVB_TEST_TIMEOUT  seconds that a program may take (300)
 # EVB_TEST_JOBS     programs that run at a time (six for each CPU, because most of them mostly wait; at most 32)
 # EVB_TEST_EMULATOR runs programs that were built for another processor, for example qemu-aarch64
+# EVB_TEST_FAILURES a file to which the names of failed programs are appended
 set -u
 
 B=${B:-build}
@@ -19,17 +20,26 @@ cpus=$(pkgconfig/cpus.sh)
 jobs=${EVB_TEST_JOBS:-$((cpus < 6 ? 6 * cpus : 32))}
 logs=$(mktemp -d) || exit 1
 trap 'rm -rf "$logs"' EXIT
+failure_list=${EVB_TEST_FAILURES:-/dev/null}
+unset EVB_TEST_FAILURES # some programs run this script themselves
 passed=0
 failed=0
 skipped=0
 names=("$@") # a name may be there several times, so its index identifies a run
 bad=()
 
+stop_jobs() { # ends this shell once its programs have ended
+    trap '' INT TERM
+    # shellcheck disable=SC2046
+    kill $(jobs -p) 2>/dev/null
+    wait
+    exit 130
+}
+
 execute() { # execute PROGRAM LOG
+    trap stop_jobs TERM
     timeout --kill-after=10 "$limit" ${EVB_TEST_EMULATOR:+"$EVB_TEST_EMULATOR"} "$1" </dev/null >"$2" 2>&1 &
-    local pid=$!
-    trap 'kill "$pid" 2>/dev/null' TERM
-    wait "$pid"
+    wait $!
 }
 
 execute_named() { # execute_named PROGRAM LOG NAME
@@ -110,8 +120,7 @@ judge_all() { # whose runs are over
 EVB_TEST_REDIS=$(redis-server --version 2>/dev/null | sed -nE 's/.* v=([0-9]+).*/\1/p')
 export EVB_TEST_REDIS
 
-# shellcheck disable=SC2046
-trap 'kill $(jobs -p) 2>/dev/null; wait; exit 130' INT TERM
+trap stop_jobs INT TERM
 running=0
 for index in "${!names[@]}"; do
     if [ "$running" -eq "$jobs" ]; then
@@ -129,6 +138,7 @@ failed_names=''
 for index in "${bad[@]}"; do
     show_output "$index"
     failed_names+=" ${names[index]}"
+    echo "${names[index]}" >>"$failure_list"
 done
 for index in "${!names[@]}"; do
     sed -n "s|^SKIPPED: |skipped: ${names[index]}: |p" "$logs/$index"

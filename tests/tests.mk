@@ -102,18 +102,18 @@ LONG_RUN = EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$(($(CPUS) < 8 ? 4 * $(CPUS) : 32))} 
 # The long form: three times the events, rounds and faults; once more with no other rights in Redis than needed; with the
 # files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of each release
 # and of other event buses; and with the packages for other languages.
+LONG_CHECKS = acl coalesce unsharded inside deploy deploy_restart nginx valgrind beside_others beside_dashboard protocol \
+	ffi_header incidents $(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) \
+	$(filter-out $(SLOW_LONG),$(LONG_TESTS))
+WITH_REALTIME = $(if $(ONLY),,yes)
 check-all: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) check-programs $(LONG_TESTS:%=$(B)/%) $(B)/bin/redis-server $(B)/beside_others $(B)/beside_dashboard \
 	$(B)/incidents $(LANGUAGE_TESTS:%=$(B)/%) $(COMPAT_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) $(LONG_RUN) $(NO_REALTIME) tests/run.sh acl coalesce unsharded inside deploy deploy_restart nginx valgrind beside_others beside_dashboard protocol ffi_header \
-	incidents $(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) $(filter-out $(SLOW_LONG),$(LONG_TESTS))
-	+@$(MAKE_ALL) check-realtime
+	@$(BUILT_WITH) $(LONG_RUN) $(NO_REALTIME) tests/run.sh $(or $(ONLY),$(LONG_CHECKS))
+	+@$(if $(WITH_REALTIME),$(MAKE_ALL) check-realtime)
 
-# What .ci/run leaves out. One after the other, because their tests have deadlines; a failure does not stop the rest.
-RELEASE_CHECKS := check-compat check-packages check-servers check-matrix-triples
 check-release: | $(AFTER_DEPS)
-	+@failed=; for goal in $(RELEASE_CHECKS); do $(MAKE_ALL) $$goal || failed="$$failed $$goal"; done; \
-	[ -z "$$failed" ] || { echo "failed:$$failed" >&2; exit 1; }
+	+@tests/release.sh $(MAKE_ALL)
 
 # The tests of the features on three masters with cluster.sharding=no. check-all runs a few of them.
 UNSHARDED_TESTS = $(filter it_group% it_dead it_durable it_checkpoint it_leader it_fencing it_claim it_request it_later \

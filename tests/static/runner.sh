@@ -131,6 +131,33 @@ pauses() {
 }
 check "pauses.py stops a grandchild, resumes no stopped process, and returns the command's status" pauses
 
+program stays "trap 'sleep 0.3; touch $work/cleaned; exit' TERM" "touch $work/started" 'while :; do sleep 0.05; done'
+terminates() {
+    local runner status
+    B=$work EVB_TEST_JOBS=1 tests/run.sh stays passes >"$work/output" 2>&1 &
+    runner=$!
+    until_true test -e "$work/started"
+    kill "$runner"
+    wait "$runner"
+    status=$?
+    ! grep . "$work/output" && ls "$work/cleaned" && [ "$status" = 130 ]
+}
+check 'a terminated run waits for its programs, and prints nothing' terminates
+
+program stages 'set -eu' '. tests/harness/stages.sh' 'stage first ONLY tests/run.sh passes fails crashes' \
+    'stage second - false' 'stage third - true' stages_summary
+lists_failures() {
+    ! B=$work "$work/stages" >"$work/output" && diff - <(tail -n 6 "$work/output" | sed -E 's/^ *[0-9]+ s +//')
+}
+check 'stages continue after a failure, and end with the commands to rerun' lists_failures <<'END'
+third
+total
+FAILED: first
+  rerun: tests/run.sh passes fails crashes ONLY=crashes\ fails
+FAILED: second
+  rerun: false
+END
+
 cpus() { # cpus EXPECTED SHOWN CGROUP [FILE CONTENT]...: nproc(1) takes its result from OMP_NUM_THREADS
     local root expected=$1 shown=$2 found
     root=$(mktemp -d -p "$work") && mkdir -p "$root/proc/self" && echo "$3" >"$root/proc/self/cgroup" || return
