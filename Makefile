@@ -8,7 +8,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c secret.c err.c al
 		codec_scan.c codec_cloud.c codec_write.c codec_own.c \
 		codec.c bundle.c seen.c complete.c pack.c) \
 	$(addprefix lib/config/, acl.c option.c moment.c encoding.c config_lines.c url.c hosts.c mistakes.c \
-		config.c config_check.c form.c config_load.c) \
+		config.c config_dump.c config_layers.c config_conflicts.c config_check.c form.c config_load.c) \
 	$(addprefix lib/local/, fifo.c accumulator.c recent.c lanes.c flow.c sub.c sub_wait.c sub_backlog.c sub_handle.c shortage.c \
 		sub_flow.c follow_up.c pull.c call.c explicit.c retrier.c parking.c queue_pending.c queue.c queue_subs.c shapes.c \
 		snapshot.c registry.c) \
@@ -52,7 +52,7 @@ SRC := $(addprefix lib/base/, platform.c platform_fd.c ascii.c secret.c err.c al
 SRC += $(filter-out $(SRC),$(wildcard lib/features/*.c lib/features/*/*.c))
 # These do no work for each event, so a build with -O2 optimizes them for size.
 COLD_SRC := lib/config/% $(addprefix lib/features/, admin/% dropped/% http/% status/%) \
-	$(addprefix lib/bus/, close.c connect.c health.c interest.c metrics_text.c open.c recover.c report.c rollback.c \
+	$(addprefix lib/bus/, close.c connect.c health.c interest.c metrics_text.c notices.c open.c recover.c report.c rollback.c \
 		simulate.c states.c sub_options.c subscribe.c tell.c simulate_bus.c) \
 	$(addprefix lib/redis/conn/, denial.c dns.c fault.c hello.c password_file.c race.c tls_files.c) \
 	$(addprefix lib/redis/topology/, cluster.c cluster_slots.c dialer.c sentinel.c sentinel_link.c) \

@@ -134,6 +134,11 @@ int evb_notices_open(struct evbus *bus)
     int rc = evb_timer_init(&notices->grace, &bus->loop, on_grace_over, bus);
     if (rc == 0)
         rc = evb_timer_init(&notices->first_connection, &bus->loop, on_never_connected, bus);
+    for (int i = 0; i < EVB_WARNING_COUNT && rc == 0; i++) {
+        const char *warning = evb_config_urgent_warning(bus->config, (enum evb_cfg_warning)i);
+        if (warning)
+            evb_notice(bus, warning);
+    }
     return rc;
 }
 

@@ -262,12 +262,6 @@ static int url_part(evbus_config *config, enum evb_cfg id, const struct evb_cfg_
 
     if (said > rank)
         return 0;
-    /* redis:// takes TLS away from an address below, not from whoever asked for TLS by its name */
-    if (id == EVB_CFG_TLS_ENABLED && !text && said % 2)
-        return 0;
-    /* the same for other settings of TLS, which few URLs have */
-    if (id > EVB_CFG_TLS_ENABLED && !text && (said % 2 || !said))
-        return 0;
     if (number >= 0)
         snprintf(digits, sizeof digits, "%lld", (long long)number);
     if (number >= 0 || !text)
@@ -491,7 +485,7 @@ static bool is_fallback(const evbus_config *config, enum evb_cfg id)
     return config->values[id].rank / 2 == EVB_LAYER_FALLBACK;
 }
 
-static bool has_stronger_source(const struct value *value, const struct value *other)
+bool evb_config_is_stronger(const struct value *value, const struct value *other)
 {
     return value->rank / 2 != other->rank / 2 ? value->rank > other->rank
                                               : value->file > other->file;
@@ -505,11 +499,11 @@ static const struct value *memory_value(const evbus_config *config)
     const struct value *memory =
         evb_url_is_memory(path->text) ? path : &config->values[EVB_CFG_REDIS_URL];
 
-    if (!evb_url_is_memory(memory->text) || has_stronger_source(path, memory))
+    if (!evb_url_is_memory(memory->text) || evb_config_is_stronger(path, memory))
         return NULL;
     for (int i = EVB_CFG_REDIS_HOST; i <= EVB_CFG_CLUSTER_NODES; i++)
         if (names_server((enum evb_cfg)i) && config->values[i].given &&
-            has_stronger_source(&config->values[i], memory))
+            evb_config_is_stronger(&config->values[i], memory))
             return NULL;
     return memory;
 }
@@ -571,6 +565,17 @@ static bool counts(const evbus_config *config, enum evb_cfg id)
             return false;
     }
     return config->values[id].given && !is_unused_fallback(config, id);
+}
+
+enum evb_cfg evb_config_server_setting(const evbus_config *config)
+{
+    static const enum evb_cfg ids[] = {EVB_CFG_CLUSTER_NODES, EVB_CFG_SENTINEL_HOSTS,
+                                       EVB_CFG_REDIS_PATH};
+
+    for (size_t i = 0; i < EVB_COUNT(ids); i++)
+        if (counts(config, ids[i]))
+            return ids[i];
+    return EVB_CFG_REDIS_HOST;
 }
 
 /* For redis.port: the value of redis.host, if the port is taken from there. Otherwise NULL. */
@@ -729,6 +734,8 @@ const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning 
                   !format_default(config, EVB_CFG_KEY_PREFIX) && evb_config_wants_redis(config);
     if (which == EVB_WARNING_VERIFY)
         return verify_warning(config);
+    if (which == EVB_WARNING_OTHER_PASSWORD && config->password_fn)
+        return NULL;
     if (which == EVB_WARNING_MASTER)
         return master_warning(config);
     if (which == EVB_WARNING_MEMORY || which == EVB_WARNING_SERVER) {
@@ -756,10 +763,28 @@ struct evb_mistake **evb_config_mistakes(evbus_config *config)
     return &config->mistakes;
 }
 
+int evb_config_copy_value(evbus_config *config, enum evb_cfg id, const struct value *from)
+{
+    struct value *to = &config->values[id];
+
+    if (!from->rank) {
+        value_clear(to);
+        to->number = default_number(id);
+        return 0;
+    }
+    int error = value_store(config, id, from->rank, from->origin, from->text, from->number);
+    to->file = from->file;
+    to->masked = from->masked;
+    to->is_alias = from->is_alias;
+    to->implied = from->implied;
+    return error;
+}
+
 /* False: no memory. */
 static bool copy_into(evbus_config *copy, const evbus_config *config)
 {
     copy->files = config->files;
+    copy->has_misspelt_variable = config->has_misspelt_variable;
     copy->password_fn = config->password_fn;
     copy->password_user = config->password_user;
     if (!evb_mistakes_copy(&copy->mistakes, config->mistakes))
@@ -767,16 +792,13 @@ static bool copy_into(evbus_config *copy, const evbus_config *config)
     for (int i = 0; i < EVB_WARNING_COUNT; i++)
         if (config->warnings[i] && !(copy->warnings[i] = evb_strdup(config->warnings[i])))
             return false;
-    for (int i = 0; i < EVB_CFG_COUNT; i++) {
-        const struct value *from = &config->values[i];
-
-        if (from->rank &&
-            value_store(copy, (enum evb_cfg)i, from->rank, from->origin, from->text, from->number))
+    for (int i = 0; i < EVB_CFG_COUNT; i++)
+        if (config->values[i].rank &&
+            evb_config_copy_value(copy, (enum evb_cfg)i, &config->values[i]))
             return false;
-        copy->values[i].file = from->file;
-        copy->values[i].masked = from->masked;
-        copy->values[i].implied = from->implied;
-    }
+    for (size_t i = 0; i < EVB_COUNT(config->layers); i++)
+        if (config->layers[i] && !(copy->layers[i] = evb_config_copy(config->layers[i])))
+            return false;
     return true;
 }
 
@@ -791,9 +813,13 @@ evbus_config *evb_config_copy(const evbus_config *config)
     return NULL;
 }
 
-static const char doubtful_user[] =
-    "redis.url: the word before '@' is taken for a user without password; write a password as "
-    "redis://:password@host, and such a user as redis://user:@host";
+const char *evb_config_user_warning(const evbus_config *config)
+{
+    if (!user_is_doubtful(config))
+        return NULL;
+    return "redis.url: the word before '@' is taken for a user without password; write a password "
+           "as redis://:password@host, and such a user as redis://user:@host";
+}
 
 const char *evb_config_ignored(const evbus_config *config, int index)
 {
@@ -803,7 +829,7 @@ const char *evb_config_ignored(const evbus_config *config, int index)
     if (url_asks(config, EVB_URL_TUNING) && index-- == 0)
         return "redis.url: other clients' parameters for timeouts, pools and the like have no "
                "effect";
-    return index == 0 && user_is_doubtful(config) ? doubtful_user : NULL;
+    return index == 0 ? evb_config_user_warning(config) : NULL;
 }
 
 evbus_config *evbus_config_new(void)
@@ -833,6 +859,8 @@ void evbus_config_free(evbus_config *config)
     evb_free(config->claims);
     for (int i = 0; i < EVB_WARNING_COUNT; i++)
         evb_free(config->warnings[i]);
+    for (size_t i = 0; i < EVB_COUNT(config->layers); i++)
+        evbus_config_free(config->layers[i]);
     evb_mistakes_free(config->mistakes);
     evb_free(config);
 }
@@ -926,51 +954,4 @@ const char *evbus_config_default(int index)
 const char *evbus_config_help(int index)
 {
     return has_row(index) ? rows[index].help : NULL;
-}
-
-/* ---- the settings as text ---- */
-
-/* As a settings file would need it. */
-static char *dump_value(const char *text)
-{
-    size_t length = strlen(text);
-    bool plain = !length || (text[0] != '\'' && text[0] != '#' && text[0] != ' ' &&
-                             text[length - 1] != ' ' && !strstr(text, " #"));
-
-    return plain ? evb_strdup(text) : evbus_quote(text);
-}
-
-char *evbus_config_dump(const evbus_config *config)
-{
-    struct evb_buf out;
-
-    if (!config) {
-        evb_fail(EVBUS_EINVAL, "evbus_config_dump: config is NULL");
-        return NULL;
-    }
-    evb_buf_init(&out);
-    for (int i = 0; i < EVB_CFG_COUNT; i++) {
-        const char *key = evbus_config_key(i);
-        char *value = dump_value(evbus_config_get(config, key));
-
-        evb_buf_printf(&out, "%-22s = %-24s  # ", key, value ? value : "");
-        for (const char *p = evb_config_origin(config, (enum evb_cfg)i); *p; p++)
-            evb_buf_char(&out, (unsigned char)*p < 0x20 ? '?' : *p);
-        evb_buf_char(&out, '\n');
-        out.failed |= !value;
-        evb_free(value);
-    }
-    for (int i = EVB_WARNING_REFUSED + 1; i < EVB_WARNING_COUNT; i++) {
-        const char *warning = evb_config_warning(config, (enum evb_cfg_warning)i);
-        if (warning)
-            evb_buf_printf(&out, "# %s\n", warning);
-    }
-    if (user_is_doubtful(config))
-        evb_buf_printf(&out, "# %s\n", doubtful_user);
-    if (config->password_fn)
-        evb_buf_text(&out, "# a function of the program supplies the password\n");
-    char *text = evb_buf_take(&out);
-    if (!text)
-        evb_fail_memory();
-    return text;
 }

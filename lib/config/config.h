@@ -64,10 +64,18 @@ enum evb_cfg_warning {
     EVB_WARNING_MEMORY,  /* memory:// overrides settings that name a server */
     EVB_WARNING_SERVER,  /* a server overrides the environment's memory:// */
     EVB_WARNING_JOINED,  /* a value seems to contain the next setting */
+
+    EVB_WARNING_ALIAS_MODE,     /* an unprefixed alias overrides whether Redis is used */
+    EVB_WARNING_ALIAS_SERVER,   /* or a file's server */
+    EVB_WARNING_ALIAS_TLS,      /* or a file's TLS */
+    EVB_WARNING_OTHER_PASSWORD, /* the password is from a source that names another server */
+    EVB_WARNING_OTHER_DATABASE, /* likewise the database */
     EVB_WARNING_COUNT
 };
 const char *evb_config_warning(const evbus_config *config,
                                enum evb_cfg_warning which); /* or NULL */
+/* The same, but only if a program without a log must hear of it too. */
+const char *evb_config_urgent_warning(const evbus_config *config, enum evb_cfg_warning which);
 
 /* ---- for config_load.c: where values come from ---- */
 
@@ -84,6 +92,7 @@ struct evb_cfg_source {
     enum evb_cfg_layer layer;
     const char *label;  /* begins an error's sentence */
     const char *origin; /* for the dump */
+    bool is_alias;      /* the variable has another program's name, with or without a prefix */
 };
 
 /* The key's id, or EVBUS_EINVAL; `label` ("" or "file:3: ") begins the sentence. */
@@ -94,6 +103,10 @@ const char *evb_config_aliases(enum evb_cfg id);      /* separated by spaces */
  * has already is not even looked at. */
 int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
                       const char *text);
+/* evb_config_assign(), after which the TLS settings of all sources are combined. */
+int evb_config_load_value(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
+                          const char *text);
+int evb_config_find_conflicts(evbus_config *draft); /* renews their warnings; 0 or EVBUS_ENOMEM */
 /* Withdraws EVB_WARNING_JOINED for a value that was quoted. */
 void evb_config_trust_value(evbus_config *config, enum evb_cfg id);
 /* Notes EVB_WARNING_JOINED for a valid option string of settings; `label` begins the warning. */

@@ -17,12 +17,16 @@ static int tls_check(const evbus_config *config)
     bool cluster = evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0];
 
     if (on && !sentinels && !cluster && evb_config_text(config, EVB_CFG_REDIS_PATH)[0])
-        return evb_fail(EVBUS_EINVAL, "tls.enabled with redis.path: Redis has no TLS on a Unix "
-                                      "socket; name a host, or set tls.enabled=no");
-    if (!on && url->implied.tls && config->values[EVB_CFG_TLS_ENABLED].rank / 2 == url->rank / 2)
         return evb_fail(EVBUS_EINVAL,
-                        "redis.url says rediss:// and tls.enabled says no (%s): drop one of them",
-                        evb_config_origin(config, EVB_CFG_TLS_ENABLED));
+                        "tls.enabled (%s) with redis.path (%s): Redis has no TLS on a Unix socket; "
+                        "name a host, or set tls.enabled=no",
+                        evb_config_origin(config, EVB_CFG_TLS_ENABLED),
+                        evb_config_origin(config, EVB_CFG_REDIS_PATH));
+    if (!on && url->implied.tls && config->values[EVB_CFG_TLS_ENABLED].rank / 2 == url->rank / 2)
+        return evb_fail(
+            EVBUS_EINVAL,
+            "redis.url (%s) says rediss:// and tls.enabled says no (%s): drop one of them",
+            url->origin, evb_config_origin(config, EVB_CFG_TLS_ENABLED));
     if (sentinels && evb_config_number(config, EVB_CFG_SENTINEL_TLS) == EVB_SENTINEL_TLS_YES)
         said = true; /* the others are for the Sentinels */
     if (!said && url->implied.asks & (EVB_URL_VERIFY | EVB_URL_NO_VERIFY))
@@ -32,14 +36,17 @@ static int tls_check(const evbus_config *config)
                         evb_config_origin(config, EVB_CFG_REDIS_URL));
     for (int i = EVB_CFG_TLS_ENABLED + 1; i <= EVB_CFG_TLS_MIN_VERSION && !said; i++)
         if (evb_config_is_set(config, (enum evb_cfg)i))
-            return evb_fail(
-                EVBUS_EINVAL,
-                "%s is set (%s), but TLS is off: set tls.enabled=yes (or no, if that is intended)",
-                evbus_config_key(i), evb_config_origin(config, (enum evb_cfg)i));
+            return evb_fail(EVBUS_EINVAL,
+                            "%s is set (%s), but TLS is off (%s): set tls.enabled=yes (or no, if "
+                            "that is intended)",
+                            evbus_config_key(i), evb_config_origin(config, (enum evb_cfg)i),
+                            evb_config_origin(config, EVB_CFG_TLS_ENABLED));
     if (!evb_config_text(config, EVB_CFG_TLS_CERT_FILE)[0] &&
         evb_config_text(config, EVB_CFG_TLS_KEY_FILE)[0])
-        return evb_fail(EVBUS_EINVAL, "tls.key.file without tls.cert.file: the certificate that "
-                                      "the key belongs to is missing");
+        return evb_fail(EVBUS_EINVAL,
+                        "tls.key.file (%s) without tls.cert.file: the certificate that "
+                        "the key belongs to is missing",
+                        evb_config_origin(config, EVB_CFG_TLS_KEY_FILE));
     return 0;
 }
 
@@ -77,17 +84,24 @@ static int cluster_check(const evbus_config *config)
     if (!evb_config_text(config, EVB_CFG_CLUSTER_NODES)[0])
         return 0;
     if (evb_config_text(config, EVB_CFG_SENTINEL_HOSTS)[0])
-        return evb_fail(EVBUS_EINVAL, "cluster.nodes and sentinel.hosts are both set: a Redis "
-                                      "Cluster has no Sentinels");
+        return evb_fail(EVBUS_EINVAL,
+                        "cluster.nodes (%s) and sentinel.hosts (%s) are both set: a Redis "
+                        "Cluster has no Sentinels",
+                        evb_config_origin(config, EVB_CFG_CLUSTER_NODES),
+                        evb_config_origin(config, EVB_CFG_SENTINEL_HOSTS));
     if (evb_config_number(config, EVB_CFG_REDIS_DB))
-        return evb_fail(EVBUS_EINVAL, "redis.db is set (%s): a Redis Cluster has only database 0",
-                        evb_config_origin(config, EVB_CFG_REDIS_DB));
+        return evb_fail(
+            EVBUS_EINVAL,
+            "redis.db is set (%s) with cluster.nodes (%s): a Redis Cluster has only database 0",
+            evb_config_origin(config, EVB_CFG_REDIS_DB),
+            evb_config_origin(config, EVB_CFG_CLUSTER_NODES));
     for (size_t i = 0; i < EVB_COUNT(prefixes); i++)
         if (strpbrk(evb_config_text(config, prefixes[i]), "{}"))
-            return evb_fail(
-                EVBUS_EINVAL,
-                "%s has a brace: with cluster.nodes the library appends its own hash tag {...}",
-                evbus_config_key(prefixes[i]));
+            return evb_fail(EVBUS_EINVAL,
+                            "%s has a brace (%s): with cluster.nodes (%s) the library appends its "
+                            "own hash tag {...}",
+                            evbus_config_key(prefixes[i]), evb_config_origin(config, prefixes[i]),
+                            evb_config_origin(config, EVB_CFG_CLUSTER_NODES));
     return 0;
 }
 
@@ -116,10 +130,11 @@ static int outbox_check(const evbus_config *config)
     if (!evb_config_text(config, EVB_CFG_OUTBOX_FILE)[0] ||
         evb_config_number(config, EVB_CFG_OUTBOX_FULL) != EVB_FULL_OFF)
         return 0;
-    return evb_fail(
-        EVBUS_EINVAL,
-        "outbox.full=off (%s) disables the buffering that outbox.file persists: remove one of them",
-        evb_config_origin(config, EVB_CFG_OUTBOX_FULL));
+    return evb_fail(EVBUS_EINVAL,
+                    "outbox.full=off (%s) disables the buffering that outbox.file (%s) persists: "
+                    "remove one of them",
+                    evb_config_origin(config, EVB_CFG_OUTBOX_FULL),
+                    evb_config_origin(config, EVB_CFG_OUTBOX_FILE));
 }
 
 int evb_config_check(const evbus_config *config)

@@ -11,6 +11,7 @@
 #include "base/platform.h"
 #include "config/config.h"
 #include "config/config_lines.h"
+#include "config/config_value.h"
 #include "config/mistakes.h"
 #include "config/option.h"
 #include <stdio.h>
@@ -27,6 +28,11 @@ struct env_layer {
     const char *prefix;
     bool by_key, by_alias;
 };
+
+static int commit(evbus_config *config, evbus_config *draft, int error)
+{
+    return evb_config_commit(config, draft, error ? error : evb_config_find_conflicts(draft));
+}
 
 /* Here and below, `vars` is the list of evbus_config_load_vars(), or NULL for the environment. */
 static const char *variable_get(const char *const *vars, const char *name)
@@ -141,13 +147,14 @@ static int env_load(evbus_config *draft, const char *const *vars, const struct e
         char name[NAME_ROOM];
         const char *alias = layer->by_alias ? evb_config_aliases(id) : "";
         const char *value = layer->by_key ? env_by_key(vars, id, layer->prefix, name) : NULL;
+        bool is_alias = !value;
 
         if (!value)
             value = env_by_alias(vars, id, layer->prefix, &alias, name);
         while (value) {
-            struct evb_cfg_source source = {layer->layer, name, name};
+            struct evb_cfg_source source = {layer->layer, name, name, is_alias};
             char text[32];
-            int error = evb_config_assign(draft, id, &source, in_unit(id, name, value, text));
+            int error = evb_config_load_value(draft, id, &source, in_unit(id, name, value, text));
             if (error == EVBUS_EINVAL && !*layer->prefix && is_dispensable(draft, id))
                 foreign_add(foreign);
             else if (error)
@@ -156,6 +163,7 @@ static int env_load(evbus_config *draft, const char *const *vars, const struct e
             value = error || (id == EVB_CFG_TLS_ENABLED && !evb_config_number(draft, id))
                         ? env_by_alias(vars, id, layer->prefix, &alias, name)
                         : NULL;
+            is_alias = true;
         }
     }
     return 0;
@@ -177,8 +185,8 @@ static int fallbacks_load(evbus_config *draft, const char *const *vars, const ch
         char name[NAME_ROOM];
         const char *alias = fallbacks[i].alias;
         const char *value = env_by_alias(vars, fallbacks[i].id, prefix, &alias, name);
-        struct evb_cfg_source source = {EVB_LAYER_FALLBACK, name, name};
-        int error = value ? evb_config_assign(draft, fallbacks[i].id, &source, value) : 0;
+        struct evb_cfg_source source = {EVB_LAYER_FALLBACK, name, name, true};
+        int error = value ? evb_config_load_value(draft, fallbacks[i].id, &source, value) : 0;
 
         if (error == EVBUS_EINVAL)
             foreign_add(foreign);
@@ -256,7 +264,7 @@ static int guess_setting(const char *name)
     return id;
 }
 
-static void unknown_add(struct evb_buf *out, const char *name)
+static void unknown_add(evbus_config *draft, struct evb_buf *out, const char *name)
 {
     char shown[EVB_SHOWN], meant[NAME_ROOM];
     int id = guess_setting(name + strlen(OWN_PREFIX));
@@ -266,6 +274,7 @@ static void unknown_add(struct evb_buf *out, const char *name)
                    out->length ? ", " : "environment variables that are not settings: ", shown);
     if (id < 0)
         return;
+    draft->has_misspelt_variable = true;
     variable_name(id, OWN_PREFIX, meant);
     evb_buf_printf(out, " (%s?)", meant);
 }
@@ -278,6 +287,7 @@ static int unknown_look(evbus_config *draft, const char *const *vars, const char
     int more = 0;
 
     evb_buf_init(&out);
+    draft->has_misspelt_variable = false;
     for (; entry && *entry; entry++) {
         char name[NAME_ROOM];
         const char *value = evb_find_or_end(*entry, '=');
@@ -286,7 +296,7 @@ static int unknown_look(evbus_config *draft, const char *const *vars, const char
             is_setting(name, prefix) || is_set_by_others(name, value))
             continue;
         if (out.length < UNKNOWN_SHOWN)
-            unknown_add(&out, name);
+            unknown_add(draft, &out, name);
         else
             more++;
     }
@@ -344,7 +354,7 @@ static int load_env(const char *call, evbus_config *config, const char *const *v
     evb_config_warn(draft, EVB_WARNING_REFUSED, NULL);
     if (!error)
         evb_failure_restore(&before);
-    return evb_config_commit(config, draft, error);
+    return commit(config, draft, error);
 }
 
 /* Who does not look at the answer opens a bus without what the environment says, without Redis say:
@@ -467,8 +477,8 @@ static int line_load(char *line, int number, void *user)
     value = value_read(label, (enum evb_cfg)id, equals + 1);
     if (!value)
         return EVBUS_EINVAL;
-    struct evb_cfg_source source = {EVB_LAYER_FILE, label, shown};
-    int error = evb_config_assign(file->draft, (enum evb_cfg)id, &source, value);
+    struct evb_cfg_source source = {EVB_LAYER_FILE, label, shown, false};
+    int error = evb_config_load_value(file->draft, (enum evb_cfg)id, &source, value);
     if (is_quoted && strcmp(evb_config_text(file->draft, (enum evb_cfg)id), value) == 0)
         evb_config_trust_value(file->draft, (enum evb_cfg)id);
     return error;
@@ -483,8 +493,8 @@ static int load_file(evbus_config *config, const char *path)
     if (!file.draft)
         return evb_fail_memory();
     evb_config_next_file(file.draft);
-    return evb_config_commit(config, file.draft,
-                             evb_lines_read(path, "a settings file", FILE_MAX, line_load, &file));
+    return commit(config, file.draft,
+                  evb_lines_read(path, "a settings file", FILE_MAX, line_load, &file));
 }
 
 /* Keeps the last error as a warning about the setting or file `name`, until a call with the same
@@ -513,7 +523,7 @@ int evbus_config_load_file(evbus_config *config, const char *path)
 
 static int set(evbus_config *config, const char *key, const char *value)
 {
-    struct evb_cfg_source source = {EVB_LAYER_CODE, key, "set"};
+    struct evb_cfg_source source = {EVB_LAYER_CODE, key, "set", false};
     evbus_config *draft;
     int id;
 
@@ -528,8 +538,7 @@ static int set(evbus_config *config, const char *key, const char *value)
     draft = evb_config_copy(config);
     if (!draft)
         return EVBUS_ENOMEM;
-    return evb_config_commit(config, draft,
-                             evb_config_assign(draft, (enum evb_cfg)id, &source, value));
+    return commit(config, draft, evb_config_load_value(draft, (enum evb_cfg)id, &source, value));
 }
 
 int evbus_config_set(evbus_config *config, const char *key, const char *value)

@@ -1,4 +1,4 @@
-/* config_value.h - how settings are stored. Private to config.c and config_check.c. */
+/* config_value.h - how settings are stored. Private to config.c and config_*.c. */
 #ifndef EVB_CONFIG_VALUE_H
 #define EVB_CONFIG_VALUE_H
 #include "config/config.h"
@@ -11,6 +11,7 @@ struct value {
     int file;       /* the number of the settings file that it is from; 0: another source */
     bool given;     /* false with a rank: a redis.url left it out, or it was given empty */
     bool masked;    /* may be a password: never shown */
+    bool is_alias;  /* in a layer: it is from another program's name for the setting */
     struct implied {
         int port; /* redis.host was "host:port"; 0: it was not */
         char port_text[8];
@@ -27,10 +28,21 @@ struct evbus_config {
     int files;                         /* how many settings files were loaded */
     evbus_password_fn password_fn;     /* NULL: the settings have the password */
     void *password_user;               /* borrowed: its argument */
+    bool has_misspelt_variable;        /* EVB_WARNING_UNKNOWN suggests a setting */
+    /* Owned: what each source alone says about the connection; NULL: nothing. */
+    evbus_config *layers[EVB_LAYER_CODE + 1];
 };
 
 /* Where the value is from: a variable, "file:3", "set" or "default". The text is the config's. */
 const char *evb_config_origin(const evbus_config *config, enum evb_cfg id);
 bool evb_config_uses_memory(const evbus_config *config); /* memory:// is in effect */
+/* The one that selects the server: cluster.nodes, sentinel.hosts, redis.path or redis.host. */
+enum evb_cfg evb_config_server_setting(const evbus_config *config);
+/* It is from a higher layer, or from a later file. */
+bool evb_config_is_stronger(const struct value *value, const struct value *other);
+/* Replaces a value whatever its rank. 0 or EVBUS_ENOMEM. */
+int evb_config_copy_value(evbus_config *config, enum evb_cfg id, const struct value *from);
+const char *
+evb_config_user_warning(const evbus_config *config); /* for redis://word@host, or NULL */
 
 #endif

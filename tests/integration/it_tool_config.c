@@ -205,7 +205,7 @@ START_TEST(dump_names_origins)
     expect_value(program->out, "key.prefix", "'a # ''b:'", origin);
     expect_value(program->out, "channel.prefix", "'a # ''b:events:'", "default");
     expect_value(program->out, "bus.mode", "hybrid", "default");
-    ck_assert_str_eq(program->err, "");
+    program_expect_err(program, "REDIS_HOST overrides the server from ");
     program_free(program);
 
     program = run(0, "--config", path, "config", "dump", "--json", NULL);

@@ -359,9 +359,9 @@ END_TEST
 
 START_TEST(password_file_and_password)
 {
-    const struct evb_cfg_source below = {EVB_LAYER_FILE, "file", "file"};
-    ck_assert_int_eq(evb_config_assign(config, EVB_CFG_REDIS_PASSWORD_FILE, &below, "/run/secret"),
-                     0);
+    const struct evb_cfg_source below = {EVB_LAYER_FILE, "file", "file", false};
+    ck_assert_int_eq(
+        evb_config_load_value(config, EVB_CFG_REDIS_PASSWORD_FILE, &below, "/run/secret"), 0);
     ck_assert_str_eq(evb_config_text(config, EVB_CFG_REDIS_PASSWORD_FILE), "/run/secret");
     ck_assert_int_eq(evbus_config_set(config, "redis.password", CANARY), 0);
     ck_assert_str_eq(evb_config_text(config, EVB_CFG_REDIS_PASSWORD_FILE), "");
@@ -555,20 +555,20 @@ static const struct {
     {"redis.url=rediss://h tls.enabled=yes tls.ca.file=/ca tls.cert.file=/c tls.key.file=/k", NULL},
     {"redis.url=rediss://h tls.cert.file=/both", NULL},
     {"redis.url=rediss://h tls.enabled=no",
-     "redis.url says rediss:// and tls.enabled says no (set)"},
+     "redis.url (set) says rediss:// and tls.enabled says no (set)"},
     {"group.consumer=a(b)", NULL},
     {"group.consumer=(b)", "group.consumer (set): a name cannot begin with \"(\""},
     {"tls.enabled=no;redis.url=rediss://h", NULL},
     {"redis.url=redis://h;redis.url=rediss://g", NULL},
     {"redis.url=rediss://h;tls.enabled=no", NULL},
-    {"redis.path=/s tls.enabled=yes", "tls.enabled with redis.path"},
-    {"redis.url=unix:///s;tls.enabled=yes", "tls.enabled with redis.path"},
-    {"redis.path=/s;redis.url=rediss://h", "tls.enabled with redis.path"},
+    {"redis.path=/s tls.enabled=yes", "tls.enabled (set) with redis.path (set)"},
+    {"redis.url=unix:///s;tls.enabled=yes", NULL},
+    {"redis.path=/s;redis.url=rediss://h", "tls.enabled (file) with redis.path (set)"},
     {"redis.host=h tls.ca.file=/ca", "tls.ca.file is set (set), but TLS is off"},
     {"redis.host=h;tls.verify=none", "tls.verify is set (file), but TLS is off"},
     {"redis.host=h tls.ca.file=/ca tls.enabled=no", NULL},
     {"tls.ca.file=/ca", NULL},
-    {"redis.host=h tls.enabled=yes tls.key.file=/k", "tls.key.file without tls.cert.file"},
+    {"redis.host=h tls.enabled=yes tls.key.file=/k", "tls.key.file (set) without tls.cert.file"},
     {"sentinel.hosts=h", NULL},
     {"sentinel.hosts=h sentinel.tls=yes tls.ca.file=/ca", NULL},
     {"sentinel.hosts=h sentinel.tls=no tls.enabled=yes tls.ca.file=/ca", NULL},
@@ -576,11 +576,12 @@ static const struct {
     {"sentinel.master=m", "sentinel.master is set (set), but sentinel.hosts is not"},
     {"redis.host=h;sentinel.tls=no", "sentinel.tls is set (file), but sentinel.hosts is not"},
     {"redis.url=redis://h;sentinel.hosts=h2 sentinel.master=m sentinel.password=p", NULL},
-    {"redis.url=rediss-sentinel://h tls.enabled=no", "redis.url says rediss://"},
+    {"redis.url=rediss-sentinel://h tls.enabled=no", "redis.url (set) says rediss://"},
     {"redis.url=rediss-cluster://h tls.ca.file=/ca", NULL},
-    {"cluster.nodes=h sentinel.hosts=h", "cluster.nodes and sentinel.hosts are both set"},
+    {"cluster.nodes=h sentinel.hosts=h",
+     "cluster.nodes (set) and sentinel.hosts (set) are both set"},
     {"cluster.nodes=h;sentinel.hosts=h redis.path=/p", NULL},
-    {"cluster.nodes=h redis.db=1", "redis.db is set (set): a Redis Cluster has only database 0"},
+    {"cluster.nodes=h redis.db=1", "redis.db is set (set) with cluster.nodes (set): a Redis"},
     {"cluster.nodes=h key.prefix={a}:", "key.prefix has a brace"},
     {"redis.host=h key.prefix={a}:", NULL},
 };
@@ -605,10 +606,10 @@ static void set(evbus_config *settings, char *pairs, enum evb_cfg_layer layer, c
     for (char *pair = strtok_r(pairs, " ", &rest); pair; pair = strtok_r(NULL, " ", &rest)) {
         char *value = strchr(pair, '=');
         *value++ = '\0';
-        struct evb_cfg_source source = {layer, pair, origin};
+        struct evb_cfg_source source = {layer, pair, origin, false};
         int id = evb_config_find("", pair);
         ck_assert_int_ge(id, 0);
-        ck_assert_int_eq(evb_config_assign(settings, (enum evb_cfg)id, &source, value), 0);
+        ck_assert_int_eq(evb_config_load_value(settings, (enum evb_cfg)id, &source, value), 0);
     }
 }
 
@@ -664,9 +665,9 @@ static const struct {
 START_TEST(exclude)
 {
     evbus_config *settings = evbus_config_new();
-    struct evb_cfg_source here = {EVB_LAYER_CODE, "history.exclude", "here"};
+    struct evb_cfg_source here = {EVB_LAYER_CODE, "history.exclude", "here", false};
     ck_assert_int_eq(
-        evb_config_assign(settings, EVB_CFG_HISTORY_EXCLUDE, &here, excludes[_i].patterns), 0);
+        evb_config_load_value(settings, EVB_CFG_HISTORY_EXCLUDE, &here, excludes[_i].patterns), 0);
     if (excludes[_i].redis)
         ck_assert_int_eq(evbus_config_set(settings, "redis.host", "h"), 0);
     int rc = evb_config_check(settings);

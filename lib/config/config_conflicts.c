@@ -1,0 +1,208 @@
+/*
+ * config_conflicts.c - warns if another program's variable overrides the bus's own settings, or if
+ * one server gets the password or database of another. A warning names origins, never values.
+ * Called by config_load.c after each change.
+ */
+#include "base/alloc.h"
+#include "base/ascii.h"
+#include "base/err.h"
+#include "base/json.h"
+#include "base/list.h"
+#include "config/config_value.h"
+#include <stdio.h>
+#include <string.h>
+
+enum { WARNING_TEXT = 800 };
+
+/* ---- servers ---- */
+
+/* Where these settings name their server; NULL: they name none. Accepts NULL. */
+static const char *server_origin(const evbus_config *config)
+{
+    if (!config)
+        return NULL;
+    enum evb_cfg id = evb_config_server_setting(config);
+    if (evb_config_is_set(config, id) || evb_config_is_set(config, EVB_CFG_REDIS_URL))
+        return evb_config_origin(config, id);
+    return NULL;
+}
+
+static bool names_other_port(const evbus_config *config, const evbus_config *layer)
+{
+    bool names_port =
+        evb_config_is_set(layer, EVB_CFG_REDIS_PORT) || evb_config_is_set(layer, EVB_CFG_REDIS_URL);
+
+    return names_port && evb_config_server_setting(config) == EVB_CFG_REDIS_HOST &&
+           evb_config_number(layer, EVB_CFG_REDIS_PORT) !=
+               evb_config_number(config, EVB_CFG_REDIS_PORT);
+}
+
+/* The effective setting by which the server differs from the layer's; EVB_CFG_COUNT: none. */
+static enum evb_cfg find_server_difference(const evbus_config *config, const evbus_config *layer)
+{
+    enum evb_cfg id = evb_config_server_setting(config);
+
+    if (server_origin(layer) &&
+        (id != evb_config_server_setting(layer) ||
+         !evb_ascii_equal(evb_config_text(config, id), evb_config_text(layer, id))))
+        return id;
+    return names_other_port(config, layer) ? EVB_CFG_REDIS_PORT : EVB_CFG_COUNT;
+}
+
+/* Whether the effective value is the one that this layer has. */
+static bool comes_from(const evbus_config *config, int layer, enum evb_cfg id)
+{
+    const evbus_config *own = config->layers[layer];
+
+    return own && (own->values[id].rank || evb_config_is_set(own, id)) &&
+           strcmp(evb_config_origin(config, id), evb_config_origin(own, id)) == 0;
+}
+
+/* ---- aliases ---- */
+
+/* NULL if there is no file, or if it has memory://, which a deployment is expected to override. */
+static const evbus_config *binding_file(const evbus_config *config)
+{
+    const evbus_config *file = config->layers[EVB_LAYER_FILE];
+
+    return file && !evb_config_uses_memory(file) ? file : NULL;
+}
+
+static bool differs(const evbus_config *config, const evbus_config *file, enum evb_cfg id)
+{
+    if (id == EVB_CFG_SENTINEL_MASTER || id == EVB_CFG_TLS_CA_FILE)
+        return strcmp(evb_config_text(config, id), evb_config_text(file, id)) != 0;
+    if (id == EVB_CFG_BUS_MODE && file->values[id].number == EVB_MODE_AUTO)
+        return false;
+    return evb_config_number(config, id) != evb_config_number(file, id);
+}
+
+static bool alias_overrides(const evbus_config *config, enum evb_cfg id)
+{
+    const evbus_config *file = binding_file(config);
+
+    return file && evb_config_is_set(file, id) && comes_from(config, EVB_LAYER_ALIAS, id) &&
+           differs(config, file, id);
+}
+
+static void describe_override(char *out, const char *alias, const char *what, const char *origin)
+{
+    snprintf(out, WARNING_TEXT,
+             "%s overrides %s from %s: if that variable belongs to another program, unset it or "
+             "give the bus's value in an EVBUS_ variable",
+             alias, what, origin);
+}
+
+static void check_setting(const evbus_config *config, enum evb_cfg id, char *out)
+{
+    if (!out[0] && alias_overrides(config, id))
+        describe_override(out, evb_config_origin(config, id), evbus_config_key((int)id),
+                          evb_config_origin(binding_file(config), id));
+}
+
+static void check_mode(const evbus_config *config, char *out)
+{
+    const evbus_config *sources[] = {config->layers[EVB_LAYER_ENV], binding_file(config)};
+    bool is_turned_off =
+        evb_config_is_local(config) && comes_from(config, EVB_LAYER_ALIAS, EVB_CFG_BUS_MODE);
+
+    for (size_t i = 0; i < EVB_COUNT(sources) && is_turned_off && !out[0]; i++)
+        if (server_origin(sources[i]) && evb_config_wants_redis(sources[i]))
+            snprintf(
+                out, WARNING_TEXT,
+                "%s turns Redis off, although %s names a server: set EVBUS_BUS_MODE to hybrid, "
+                "or to local-only if that is intended",
+                evb_config_origin(config, EVB_CFG_BUS_MODE), server_origin(sources[i]));
+    check_setting(config, EVB_CFG_BUS_MODE, out);
+}
+
+static void check_server(const evbus_config *config, char *out)
+{
+    const evbus_config *file = binding_file(config);
+    enum evb_cfg id = file ? find_server_difference(config, file) : EVB_CFG_COUNT;
+
+    if (id != EVB_CFG_COUNT && comes_from(config, EVB_LAYER_ALIAS, id))
+        describe_override(out, evb_config_origin(config, id), "the server",
+                          id == EVB_CFG_REDIS_PORT ? evb_config_origin(file, id)
+                                                   : server_origin(file));
+    if (evb_config_server_setting(config) == EVB_CFG_SENTINEL_HOSTS)
+        check_setting(config, EVB_CFG_SENTINEL_MASTER, out);
+    check_setting(config, EVB_CFG_REDIS_DB, out);
+}
+
+static void check_tls(const evbus_config *config, char *out)
+{
+    if (evb_config_uses_memory(config))
+        return;
+    check_setting(config, EVB_CFG_TLS_ENABLED, out);
+    if (evb_config_number(config, EVB_CFG_TLS_ENABLED))
+        check_setting(config, EVB_CFG_TLS_CA_FILE, out);
+}
+
+/* ---- another server's password or database ---- */
+
+static void check_owner(const evbus_config *config, enum evb_cfg id, char *out)
+{
+    int layer = config->values[id].rank / 2;
+    const evbus_config *owner = config->layers[layer];
+
+    if (out[0] || !evb_config_is_set(config, id) || !server_origin(owner) ||
+        evb_config_uses_memory(owner) || evb_config_uses_memory(config))
+        return;
+    enum evb_cfg server = evb_config_server_setting(config);
+    if (comes_from(config, layer, server) || find_server_difference(config, owner) == EVB_CFG_COUNT)
+        return;
+    snprintf(out, WARNING_TEXT,
+             "%s (%s) belongs to the server from %s, but is used for the one from %s: give the "
+             "server, its password and its database in one source",
+             evbus_config_key((int)id), evb_config_origin(config, id), server_origin(owner),
+             evb_config_origin(config, server));
+}
+
+static void check_password(const evbus_config *config, char *out)
+{
+    bool has_file = evb_config_is_set(config, EVB_CFG_REDIS_PASSWORD_FILE);
+
+    check_owner(config, has_file ? EVB_CFG_REDIS_PASSWORD_FILE : EVB_CFG_REDIS_PASSWORD, out);
+    if (evb_config_server_setting(config) == EVB_CFG_SENTINEL_HOSTS)
+        check_owner(config, EVB_CFG_SENTINEL_PASSWORD, out);
+}
+
+static void check_database(const evbus_config *config, char *out)
+{
+    if (evb_config_number(config, EVB_CFG_REDIS_DB) != 0)
+        check_owner(config, EVB_CFG_REDIS_DB, out);
+}
+
+int evb_config_find_conflicts(evbus_config *draft)
+{
+    static const struct {
+        enum evb_cfg_warning warning;
+        void (*check)(const evbus_config *config,
+                      char *out); /* leaves `out` empty if all is well */
+    } checks[] = {{EVB_WARNING_ALIAS_MODE, check_mode},
+                  {EVB_WARNING_ALIAS_SERVER, check_server},
+                  {EVB_WARNING_ALIAS_TLS, check_tls},
+                  {EVB_WARNING_OTHER_PASSWORD, check_password},
+                  {EVB_WARNING_OTHER_DATABASE, check_database}};
+    bool wants_redis = evb_config_wants_redis(draft);
+
+    for (size_t i = 0; i < EVB_COUNT(checks); i++) {
+        char text[WARNING_TEXT] = "", *copy = NULL;
+        if (wants_redis || checks[i].warning == EVB_WARNING_ALIAS_MODE)
+            checks[i].check(draft, text);
+        evb_text_tame(text);
+        if (text[0] && !(copy = evb_strdup(text)))
+            return evb_fail_memory();
+        evb_config_warn(draft, checks[i].warning, copy);
+    }
+    return 0;
+}
+
+const char *evb_config_urgent_warning(const evbus_config *config, enum evb_cfg_warning which)
+{
+    bool is_conflict = which >= EVB_WARNING_ALIAS_MODE && which <= EVB_WARNING_OTHER_DATABASE;
+    bool is_misspelling = which == EVB_WARNING_UNKNOWN && config->has_misspelt_variable;
+
+    return is_conflict || is_misspelling ? evb_config_warning(config, which) : NULL;
+}

@@ -1,0 +1,276 @@
+/* test_config_sources.c - a file, the environment and code together: the order in which they are
+ * loaded does not matter, and conflicts between them cause warnings. */
+#include "config/config.h"
+#include "harness/suite.h"
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define COUNT(array) (sizeof(array) / sizeof(array)[0])
+
+enum { TEXT = 2000, RESULT = 20000, VARIABLES = 64 };
+
+struct sources { /* each has KEY=VALUE pairs, separated by spaces */
+    const char *file, *env, *code;
+};
+
+static const char *const orders[] = {"cef", "cfe", "fce", "ecf", "efc", "fec"};
+enum { CODE_BEFORE_ENV = 3 }; /* in that many of the first orders */
+
+static void load_file(evbus_config *config, char *pairs)
+{
+    char path[200];
+    snprintf(path, sizeof path, "%s/bus.conf", suite_folder());
+    remove(path); /* truncating would make some file systems wait for the disk */
+    FILE *file = fopen(path, "w");
+    ck_assert_ptr_nonnull(file);
+    for (char *pair; (pair = strsep(&pairs, " "));)
+        fprintf(file, "%s\n", pair);
+    fclose(file);
+    ck_assert_msg(evbus_config_load_file(config, path) == 0, "%s", evbus_last_error());
+}
+
+static void load_env(evbus_config *config, char *pairs)
+{
+    const char *variables[VARIABLES] = {NULL};
+    for (int i = 0; pairs && *pairs; i++)
+        variables[i] = strsep(&pairs, " ");
+    ck_assert_msg(evbus_config_load_vars(config, "APP_", variables) == 0, "%s", evbus_last_error());
+}
+
+static void load_code(evbus_config *config, char *pairs)
+{
+    while (pairs && *pairs) {
+        char *value = strsep(&pairs, " "), *key = strsep(&value, "=");
+        ck_assert_msg(evbus_config_set(config, key, value) == 0, "%s", evbus_last_error());
+    }
+}
+
+static evbus_config *load(struct sources sources, const char *order)
+{
+    evbus_config *config = evbus_config_new();
+    char file[TEXT], env[TEXT], code[TEXT];
+    snprintf(file, TEXT, "%s", sources.file);
+    snprintf(env, TEXT, "%s", sources.env);
+    snprintf(code, TEXT, "%s", sources.code);
+    for (; *order; order++) {
+        if (*order == 'f')
+            load_file(config, file);
+        else if (*order == 'e')
+            load_env(config, env);
+        else
+            load_code(config, code);
+    }
+    return config;
+}
+
+/* ---- any settings, in any order ---- */
+
+static const struct {
+    const char *key, *variable, *alias, *values[9];
+} settings[] = {
+    {"redis.url",
+     "REDIS_URL",
+     "REDIS_URL",
+     {"redis://a", "redis://u:p@b:7000/2", "rediss://:q@c", "rediss://a?ssl_ca_certs=url.pem",
+      "unix:///url.sock", "memory://", "redis-sentinel://s1,s2/m", "rediss-cluster://n1"}},
+    {"tls.enabled", "TLS_ENABLED", "REDIS_TLS", {"yes", "no"}},
+    {"tls.ca.file", "TLS_CA_FILE", "REDIS_TLS_CA", {"a.pem", "b.pem"}},
+    {"tls.verify", "TLS_VERIFY", NULL, {"ca", "none"}},
+    {"redis.host", "REDIS_HOST", "REDIS_HOST", {"a", "b:7001"}},
+    {"redis.port", "REDIS_PORT", "REDIS_PORT", {"6379", "7001"}},
+    {"redis.db", "REDIS_DB", "REDIS_DB", {"0", "3"}},
+    {"redis.path", "REDIS_PATH", NULL, {"/key.sock"}},
+    {"redis.username", "REDIS_USERNAME", "REDIS_USERNAME", {"v", "w"}},
+    {"redis.password", "REDIS_PASSWORD", "REDIS_PASSWORD", {"r", "s"}},
+    {"redis.password.file", "REDIS_PASSWORD_FILE", "REDIS_PASSWORD_FILE", {"password"}},
+    {"sentinel.hosts", "SENTINEL_HOSTS", "REDIS_SENTINELS", {"s3"}},
+    {"cluster.nodes", "CLUSTER_NODES", "REDIS_CLUSTER_NODES", {"n2"}},
+    {"bus.mode", "BUS_MODE", "REDIS_ENABLED", {"yes", "no"}},
+};
+enum { FREQUENT_SETTINGS = 2 };
+
+static void maybe_add(char *pairs, const char *prefix, const char *name, size_t i, unsigned *seed)
+{
+    int count = 1;
+    while (settings[i].values[count])
+        count++;
+    if (name && rand_r(seed) % (i < FREQUENT_SETTINGS ? 3 : 14) == 0)
+        snprintf(pairs + strlen(pairs), TEXT - strlen(pairs), "%s%s=%s ", prefix, name,
+                 settings[i].values[rand_r(seed) % count]);
+}
+
+/* The dump, the password and the verdict. Warnings about memory:// list settings as they came. */
+static void describe(struct sources sources, const char *order, char result[RESULT])
+{
+    evbus_config *config = load(sources, order);
+    char *dump = evbus_config_dump(config), *rest = dump;
+    int used = snprintf(result, RESULT, "%s %s\n", evb_config_text(config, EVB_CFG_REDIS_PASSWORD),
+                        evb_config_check(config) ? evbus_last_error() : "opens");
+    for (char *line; (line = strsep(&rest, "\n"));)
+        if (line[0] != '#' || !strstr(line, "memory://"))
+            used += snprintf(result + used, (size_t)(RESULT - used), "%s\n", line);
+    evbus_string_free(dump);
+    evbus_config_free(config);
+}
+
+static void expect_one_result(struct sources sources, size_t from, size_t to)
+{
+    static char first[RESULT], other[RESULT];
+    describe(sources, orders[from], first);
+    for (size_t i = from + 1; i < to; i++) {
+        size_t line = 0;
+        describe(sources, orders[i], other);
+        for (size_t at = 0; first[at] && first[at] == other[at]; at++)
+            if (first[at] == '\n')
+                line = at + 1;
+        ck_assert_msg(strcmp(first, other) == 0, "file %s; env %s; code %s\n%s: %.99s\n%s: %.99s",
+                      sources.file, sources.env, sources.code, orders[from], first + line,
+                      orders[i], other + line);
+    }
+}
+
+START_TEST(every_order_gives_one_result)
+{
+    unsigned seed = suite_seed("settings");
+    for (int round = suite_rounds(1500); round > 0; round--) {
+        char file[TEXT] = "", env[TEXT] = "", code[TEXT] = "";
+        for (size_t i = 0; i < COUNT(settings); i++) {
+            maybe_add(file, "", settings[i].key, i, &seed);
+            maybe_add(env, "", settings[i].alias, i, &seed);
+            maybe_add(env, "APP_", settings[i].variable, i, &seed);
+            maybe_add(env, "EVBUS_", settings[i].variable, i, &seed);
+            maybe_add(code, "", settings[i].key, i, &seed);
+        }
+        struct sources sources = {file, env, code};
+        if (strstr(env, "REDIS_TLS=") && strstr(code, "redis.url=")) { /* see the next test */
+            expect_one_result(sources, 0, CODE_BEFORE_ENV);
+            expect_one_result(sources, CODE_BEFORE_ENV, COUNT(orders));
+        } else {
+            expect_one_result(sources, 0, COUNT(orders));
+        }
+    }
+}
+END_TEST
+
+/* Released programs rely on each of the two results. */
+START_TEST(later_url_keeps_tls_of_an_alias)
+{
+    for (size_t i = 0; i < COUNT(orders); i++) {
+        struct sources sources = {"", "REDIS_TLS=yes", "redis.url=redis://a"};
+        evbus_config *config = load(sources, orders[i]);
+        ck_assert_str_eq(evbus_config_get(config, "tls.enabled"),
+                         i < CODE_BEFORE_ENV ? "no" : "yes");
+        evbus_config_free(config);
+    }
+}
+END_TEST
+
+/* ---- the results ---- */
+
+static const struct {
+    struct sources sources;
+    const char *tls;
+} tls_rows[] = {
+    {{"tls.enabled=yes", "EVBUS_REDIS_URL=redis://a", ""}, "yes"},
+    {{"tls.enabled=yes", "REDIS_URL=rediss://a", "redis.url=redis://b"}, "yes"},
+    {{"tls.enabled=yes", "REDIS_TLS=no", "redis.url=redis://b"}, "yes"},
+    {{"tls.enabled=yes", "REDIS_URL=unix:///s", "redis.host=b"}, "yes"},
+    {{"", "APP_TLS_ENABLED=yes EVBUS_REDIS_URL=redis://a", ""}, "yes"},
+    {{"", "EVBUS_TLS_ENABLED=yes", "redis.url=redis://a"}, "yes"},
+    {{"", "REDIS_TLS=yes REDIS_URL=redis://a", ""}, "yes"},
+    {{"", "REDIS_TLS=yes APP_REDIS_SSL=yes EVBUS_REDIS_URL=redis://a", ""}, "no"},
+    {{"", "REDIS_TLS_ENABLED=yes", "redis.url=redis://a"}, "no"},
+    {{"redis.url=rediss://a", "EVBUS_REDIS_URL=redis://b", ""}, "no"},
+    {{"tls.enabled=no tls.ca.file=ca", "EVBUS_REDIS_URL=redis://b", ""}, "no"},
+    {{"tls.enabled=yes tls.ca.file=ca", "EVBUS_REDIS_URL=unix:///s", ""}, "no"},
+    {{"tls.enabled=yes tls.ca.file=ca", "EVBUS_REDIS_URL=memory://", ""}, "no"},
+};
+
+START_TEST(plain_url_keeps_requested_tls)
+{
+    for (size_t i = 0; i < COUNT(orders); i++) {
+        evbus_config *config = load(tls_rows[_i].sources, orders[i]);
+        ck_assert_msg(evb_config_check(config) == 0, "%s", evbus_last_error());
+        ck_assert_str_eq(evbus_config_get(config, "tls.enabled"), tls_rows[_i].tls);
+        evbus_config_free(config);
+    }
+}
+END_TEST
+
+static const struct {
+    const char *file, *env;
+    const char *warning, *other_origin; /* parts of one warning; NULL: there is no warning */
+} warning_rows[] = {
+    {"redis.host=a", "REDIS_URL=redis://b", "REDIS_URL overrides the server", "conf:1"},
+    {"redis.url=redis://a", "REDIS_PORT=1", "REDIS_PORT overrides the server", "conf:1"},
+    {"redis.url=redis://a", "REDIS_HOST=a:1", "REDIS_HOST overrides the server", "conf:1"},
+    {"sentinel.hosts=a", "REDIS_HOST=a", "REDIS_HOST overrides the server", "conf:1"},
+    {"redis.url=redis://a/1", "REDIS_DB=2", "REDIS_DB overrides redis.db", "conf:1"},
+    {"redis.url=rediss://a", "REDIS_URL=redis://a", "REDIS_URL overrides tls.enabled", "conf:1"},
+    {"redis.host=a tls.enabled=yes", "REDIS_SSL=0", "REDIS_SSL overrides tls.enabled", "conf:2"},
+    {"redis.host=a", "REDIS_ENABLED=0", "REDIS_ENABLED turns Redis off", "conf:1"},
+    {"bus.mode=local-only", "REDIS_ENABLED=1", "REDIS_ENABLED overrides bus.mode", "conf:1"},
+    {"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://:p@b", "redis.password (REDIS_URL)",
+     "EVBUS_REDIS_HOST"},
+    {"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://b/1", "redis.db (REDIS_URL)", "EVBUS_REDIS_HOST"},
+    {"redis.host=a redis.password.file=p", "EVBUS_REDIS_URL=redis://b", "conf:2",
+     "EVBUS_REDIS_URL"},
+    {"", "REDIS_URL=redis://:p@a/1 REDIS_HOST=b REDIS_SSL=1 REDIS_ENABLED=1", NULL, NULL},
+    {"", "REDIS_HOST=b REDIS_ENABLED=0", NULL, NULL},
+    {"redis.host=a", "REDIS_PASSWORD=p REDIS_PORT=1", NULL, NULL},
+    {"redis.host=a redis.password.file=p", "REDIS_URL=redis://a", NULL, NULL},
+    {"redis.password.file=p", "REDIS_URL=redis://a", NULL, NULL},
+    {"redis.url=memory:// redis.password.file=p", "REDIS_URL=redis://a", NULL, NULL},
+    {"redis.url=rediss://a redis.password.file=p",
+     "EVBUS_REDIS_URL=redis://:p@b REDIS_URL=redis://:q@c/1 REDIS_TLS=no", NULL, NULL},
+    {"redis.host=a", "EVBUS_BUS_MODE=local-only REDIS_HOST=b REDIS_ENABLED=0", NULL, NULL},
+};
+
+START_TEST(conflicts_name_both_origins)
+{
+    struct sources sources = {warning_rows[_i].file, warning_rows[_i].env, ""};
+    evbus_config *config = load(sources, orders[0]);
+    char *dump = evbus_config_dump(config), *warnings = strstr(dump, "\n# ");
+    if (warning_rows[_i].warning) {
+        ck_assert_ptr_nonnull(warnings);
+        ck_assert_msg(strstr(warnings, warning_rows[_i].warning), "%s", warnings);
+        ck_assert_msg(strstr(warnings, warning_rows[_i].other_origin), "%s", warnings);
+    } else {
+        ck_assert_pstr_eq(warnings, NULL);
+    }
+    evbus_string_free(dump);
+    evbus_config_free(config);
+}
+END_TEST
+
+START_TEST(errors_name_both_origins)
+{
+    static const char *const rows[][2] = {{"tls.ca.file=ca", "EVBUS_REDIS_URL=redis://a"},
+                                          {"tls.enabled=yes", "EVBUS_REDIS_PATH=/s"},
+                                          {"redis.db=1", "EVBUS_CLUSTER_NODES=a"},
+                                          {"key.prefix={a}", "EVBUS_CLUSTER_NODES=a"},
+                                          {"outbox.file=f redis.host=a", "EVBUS_OUTBOX_FULL=off"}};
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        evbus_config *config = load((struct sources){rows[i][0], rows[i][1], ""}, orders[0]);
+        ck_assert_int_eq(evb_config_check(config), EVBUS_EINVAL);
+        const char *error = evbus_last_error();
+        ck_assert_msg(strstr(error, "conf:1)") && strstr(error, "(EVBUS_"), "%s", error);
+        evbus_config_free(config);
+    }
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("config_sources");
+    TCase *rows = tcase_create("rows");
+    tcase_add_loop_test(rows, plain_url_keeps_requested_tls, 0, COUNT(tls_rows));
+    tcase_add_loop_test(rows, conflicts_name_both_origins, 0, COUNT(warning_rows));
+    suite_set_timeout(rows, 30);
+    suite_add_tcase(suite, rows);
+    suite_add(suite, "orders", every_order_gives_one_result, 120);
+    suite_add(suite, "alias", later_url_keeps_tls_of_an_alias, 30);
+    suite_add(suite, "errors", errors_name_both_origins, 30);
+    return suite_run(suite, argc, argv);
+}
