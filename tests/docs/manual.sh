@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # The manual against headers, code and itself. A literal block that begins with #include is a program, and
 # the next block is what it prints; "..." there stands for any text. In section 3 programs are in EXAMPLES
-# and run without Redis; a third block is what they print with one that EVBUS_REDIS_URL names. In section 7
-# they are fenced blocks anywhere in the Markdown and run with it. B is the build folder; CC, CPPFLAGS, CFLAGS
-# and LDFLAGS are those of the library.
+# or the subsection Example, and run without Redis; a third block is what they print with one that
+# EVBUS_REDIS_URL names. In section 7 they are fenced blocks anywhere in the Markdown and run with it. B is the
+# build folder; CC, CPPFLAGS, CFLAGS and LDFLAGS are those of the library.
 set -u
 B=${B:-build}
 CC=${CC:-cc}
@@ -168,6 +168,7 @@ no_links_to_roff() {
 
 sections_there() {
     awk '/^\.Sh / { has[FILENAME, substr($0, 5)] }
+        /^\.Ss Example$/ { has[FILENAME, "EXAMPLES"] }
         END {
             n = split("NAME,SYNOPSIS,DESCRIPTION,RETURN VALUES,EXAMPLES,ERRORS,SEE ALSO", section, ",")
             for (i = 1; i < ARGC; i++)
@@ -197,7 +198,8 @@ unpack() { # unpack PAGE FOLDER: program N and the blocks behind it as FOLDER/N/
     awk -v folder="$2" '
         FILENAME ~ /\.md$/ && /^```/ { inside = first = !inside; file = ""; next }
         FILENAME ~ /\.3$/ {
-            if (/^\.Sh/) on = $2 == "EXAMPLES"
+            if (/^\.Sh/) section = $2
+            if (/^\.S[hs]/) on = section == "EXAMPLES" || $0 == ".Ss Example"
             if (on && /^\.Bd -literal/) { first = 1; next }
             if (/^\.Ed/) { file = ""; first = 0 }
             sub(/^\\&/, ""); gsub(/\\e/, "\\")
