@@ -1,4 +1,5 @@
-/* test_reminders.c - an hour with an outage, in less than a second: see "man evbus_test". */
+/* test_reminders.c - an hour with an outage, in less than a second: see "man evbus_test".
+ * Build: cc reminders.c test_reminders.c $(pkg-config --cflags --libs evbus-test) */
 #include "reminders.h"
 #include <assert.h>
 #include <evbus_test.h>
