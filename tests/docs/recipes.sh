@@ -25,19 +25,22 @@ within() { # within COMMAND...: 30 s
     done
 }
 
-section() { awk -v heading="## $1" '/^## / { on = index($0, heading) == 1 } on' man/evbus_recipes.7.md; }
+section() { awk -v heading="$1" '/^##+ / { on = $0 ~ "^#+ " heading } on' man/evbus_recipes.7.md; }
 
-program() { # program HEADING: an excerpt gets the first worker's headers and main()
-    local code worker edit=
-    code=$(fenced <(section "$1") c) worker=$(fenced <(section 'A worker') c)
-    [[ $code != *'int main('* ]] || { echo "$code" && return; }
-    [[ $code != *ask_all* ]] ||
-        code+=$'\nstatic void *work(void *bus) { evbus_wait_connected(bus, -1); ask_all(bus, "q1"); return NULL; }'
-    [[ $code == *'*start('* ]] || edit='s/evbus_sub .sub = .*/pthread_t thread;/
-        s/sub ? 0 : -1/-pthread_create(\&thread, NULL, work, bus)/; s/evbus_unsubscribe(sub)/pthread_join(thread, NULL)/'
-    grep '^#include' <<<"$worker"
-    printf '%s\n' '#include <pthread.h>' "$code"
-    sed -n "$edit"$'\n/^int main/,$p' <<<"$worker"
+code() { fenced <(section "$1") c; } # code HEADING
+
+program() { # program HEADING: an excerpt gets the headers and the main() that the page names
+    local text main_from=Priorities
+    text=$(code "$1")
+    [[ $text != *'*start('* ]] || main_from='A worker'
+    [[ $text == '#include'* ]] || code 'A worker' | grep '^#include'
+    echo "$text"
+    [[ $text == *'int main('* ]] || code "$main_from" | sed -n '/^int main/,$p'
+}
+
+index_is_complete() {
+    diff <(section Description | sed -nE 's/^- \[([^]]*)\].*/\1/p') \
+        <(sed -n 's/^## //p' man/evbus_recipes.7.md | sed '1d; $d')
 }
 
 compile() { # compile NAME SOURCE [OPTION...]
@@ -61,34 +64,36 @@ stored() { # stored TYPE SED_PATTERN: what its group matches, for each event in 
 
 declare -A early_pids
 declare -A headings=([worker]='A worker' [responder]=Load-balanced [loop]='A foreign' [prefork]='A prefork'
-    [letters]='A dead-letter' [relay]='A transactional' [schedule]=Recurring [replies]=Collecting [rate]='A rate'
+    [letters]='A dead-letter' [relay]='A transactional' [schedule]=Recurring [stock]='The responder' [rate]='A rate'
     [slots]='A concurrency' [debounce]=Debouncing [expiry]=Expiring [priorities]=Priorities [batches]='Handling jobs')
-# Timers must not fire, and the threads that pull begin when all their input has been prefetched.
-declare -A edits=([replies]='s/time(NULL) + 3/&000/' [debounce]='s/ publish.dedup=1h//; s/60000/&00/'
-    [priorities]='s/for (int rc/await_jobs(high, 3); await_jobs(low, 3); &/'
-    [batches]='s/100/5/; s/for (int n/await_jobs(queue, 7); &/')
-# After printing, a job lasts while the file "hold" exists, and 100 ms longer if "slow" does.
+# The scheduled event must not fall due, and hundreds of calls must not take a minute.
+declare -A edits=([debounce]='s/60000/&00/' [rate]='s/SLOT_MS 100/SLOT_MS 10/')
+# After printing, a job lasts while the file "hold" exists, and 100 ms longer if "slow" does. With the variable JOB_MS,
+# it takes that long and then repeats its line after "end".
 cat >"$work/pace.h" <<END
 #include <evbus.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 static __attribute__((unused)) int pace(int result)
 {
     while (access("$work/hold", F_OK) == 0)
         poll(NULL, 0, 20);
     poll(NULL, 0, access("$work/slow", F_OK) == 0 ? 100 : 0);
+    poll(NULL, 0, getenv("JOB_MS") ? atoi(getenv("JOB_MS")) : 0);
     return result;
 }
 #undef printf
-#define printf(...) pace(printf(__VA_ARGS__))
+#define printf(...) (pace(printf(__VA_ARGS__)), getenv("JOB_MS") ? printf("end " __VA_ARGS__) : 1)
 #define await_jobs(queue, count) while (evbus_queue_stat(queue, "queued") < count) { poll(NULL, 0, 20); }
 END
 mkfifo "$work/input"
+patient='s/, \(5000\|10000\))/, 40000)/'
 # A program that gave up after a timeout would do so at once. The prefork workers get a free port each.
 read -r first_port second_port < <(free_ports 2)
-impatient="/^static int ask_all/,/^}/! s/\\(evbus_sub_wait\\|evbus_wait_connected\\)(\\([a-z]*\\), [0-9]*)/\\1(\\2, 0)/
-    s/, \\(5000\\|10000\\))/, 40000)/; s/9460 + slot/slot ? $first_port : $second_port/"
+impatient="s/\\(evbus_sub_wait\\|evbus_wait_connected\\)(\\([a-z]*\\), [0-9]*)/\\1(\\2, 0)/
+    $patient; s/9460 + slot/slot ? $first_port : $second_port/"
 line_buffered='/^int main/,/^{/ s/^{$/{ setvbuf(stdout, NULL, _IOLBF, 0);/'
 
 start_early() { # start_early NAME COMMAND...
@@ -112,65 +117,12 @@ has_group() { "$B/evbus" groups --json | grep -F "\"$1\""; }
 
 has_events() { [ "$(stored "$1" '("type")' | wc -l)" = "$2" ]; } # has_events TYPE COUNT
 
-# ---- the recipes for job queues ----
-
-lines() { grep -ah -e "$2" "$work/$1"*.out; } # lines NAME PATTERN: of all copies of the program
-
-has_lines() { lines "$1" "$2" && [ "$(lines "$1" "$2" | wc -l)" = "$3" ]; } # has_lines NAME PATTERN COUNT
-
-all_differ() { ! lines "$@" | sort | uniq -d | grep .; }
-
 shows() { "${@:2}" | grep -e "$1"; } # shows PATTERN COMMAND...
-
-collects_own_replies() {
-    within shows q1 stored stock.query '(q1)' && evbus pub stock.level --source west --correlation q2 &&
-        evbus pub stock.level --source north --correlation q1 && evbus pub stock.level --source south --correlation q1 &&
-        within has_line replies 'from south' && has_lines replies '^reply' 2
-}
-
-limits_the_rate() { # two workers share the even slots, because another owner has the odd ones
-    redis eval "for n = 1, 1999, 2 do redis.call('set', ('evbus:claim:api:%d'):format(ARGV[1] + n), 'other') end" 0 \
-        "$(date +%s)0" && evbus pub api.call --count 10 && within has_lines rate ^calling 10 &&
-        all_differ rate ^calling && ! lines rate '^calling.*[13579]$'
-}
-
-limits_concurrency() {
-    local slot status
-    touch "$work/hold"
-    for slot in 0 1 2; do
-        evbus pub export.csv --attr slot=$slot --count 4
-    done
-    within has_lines slots ^exporting 3 && all_differ slots ^exporting
-    status=$?
-    rm "$work/hold"
-    [ $status = 0 ] && within has_lines slots ^exporting 12
-}
-
-keeps_the_last_edit() {
-    evbus pub doc.edited '{"id":7}' --correlation first-edit && evbus pub doc.edited '{"id":7}' --correlation last-edit &&
-        within shows last-edit evbus history --waiting --json && ! shows first-edit evbus history --waiting --json
-}
-
-rejects_stale_jobs() {
-    evbus pub --envelope <<<'{"type":"code.send","eventId":"old","data":1,"timestamp":"2020-01-01T00:00:00.000Z"}' &&
-        evbus pub code.send --id new && within has_line expiry '^sending new' && has_lines expiry ^sending 1 &&
-        within shows stale evbus dead list
-}
-
-takes_urgent_jobs_first() {
-    evbus pub mail.bulk --count 3 && evbus pub mail.urgent --count 3 && within has_lines priorities ^sending 6 &&
-        diff <(lines priorities ^sending | uniq) <(printf 'sending mail.%s\n' urgent bulk)
-}
-
-acknowledges_batches() {
-    evbus pub row.added --count 7 && within has_line batches '^storing 2' &&
-        within shows '^0$' redis xlen 'evbus:group:{0}:rows:evbus:events:row.added' && has_lines batches ^storing 2
-}
 
 # ---- unexpected events, and SIGTERM under a backlog ----
 
 declare -A types=([worker]=order.paid [responder]=price.get [loop]=image.added [letters]=order.paid.dead
-    [schedule]=report.due [replies]=stock.level [rate]=api.call [slots]=export.csv [debounce]=doc.edited
+    [schedule]=report.due [stock]=stock.query [rate]=api.call [slots]=export.csv [debounce]=doc.edited
     [expiry]=code.send [priorities]=mail.bulk [batches]=row.added [work_queue]=job [ask]=text.upper [failover]=demo.tick
     [cache_invalidation]=config.template.invalidated [task_scheduler]=task.created [queue_poll]=any.type)
 
@@ -292,13 +244,12 @@ each_accepted_period_once() {
 
 all_handled() { ! grep -vxFf <(cut -d ' ' -f 4 "$work/reports") <<<"$1"; } # all_handled PERIODS
 
+check 'the index lists every recipe' index_is_complete
 for name in "${!headings[@]}"; do
     check "$name compiles" build "$name" "${headings[$name]}" "$impatient; $line_buffered; ${edits[$name]-}" \
         -std=c11 -include "$work/pace.h"
     start_early "$name" "$work/$name" "$work/early.db" tea rice
 done
-start_early rate2 "$work/rate"
-start_early slots2 "$work/slots"
 start_early failover "$B/failover" 100000
 start_early queue_poll "$B/queue_poll"
 start_early cache_invalidation "$B/cache_invalidation"
@@ -322,10 +273,6 @@ for name in "${!headings[@]}"; do
     check "$name handles it" within printed "$name" '/^closed$/d'
 done
 check 'work_queue is ready' within has_line work_queue '^ready'
-for behaviour in collects_own_replies limits_the_rate limits_concurrency keeps_the_last_edit rejects_stale_jobs \
-    takes_urgent_jobs_first acknowledges_batches; do
-    check "a recipe ${behaviour//_/ }" $behaviour
-done
 
 check 'ask is ready' within has_line ask '^serving'
 for type in "${types[@]}" job.dead; do
@@ -336,6 +283,7 @@ check 'work_queue gets them' within has_line work_queue '^given up {}'
 check 'queue_poll gets them' within has_line queue_poll '^any.type {}'
 check 'loop gets them' within has_line loop '^resizing {}'
 
+unset 'types[stock]' # a plain subscription finishes its backlog before it closes
 touch "$work/hold" "$work/slow"
 for type in "${types[@]}"; do
     check "a backlog of $type" evbus pub "$type" '{"id":1,"item":1}' --attr slot=0 --count 1000
@@ -370,6 +318,9 @@ for behaviour in replay_saves_only_written_events replay_fails_if_it_cannot_save
     queue_poll_publishes_an_unterminated_line queue_poll_skips_all_of_a_long_line; do
     check "${behaviour//_/ }" $behaviour
 done
+
+rm "$work/slow"
+. tests/docs/recipes_load.sh
 
 check 'the outbox compiles' build orders 'A transactional outbox' '' -include "$work/steps.h"
 check 'it is killed at every step' kill_at_every_step orders

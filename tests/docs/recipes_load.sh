@@ -1,0 +1,169 @@
+# shellcheck shell=bash disable=SC2154
+# Sourced by recipes.sh, which has built the programs and started Redis. Each recipe gets hundreds of jobs, with fast and
+# slow handlers and several workers. The workers append to one file, so its lines are in the order of their work.
+load=300
+
+lines() { grep -ae "$1" "$work/load.out"; } # lines PATTERN
+
+has_lines() { diff <(lines "$1" | wc -l) <(echo "$2"); } # has_lines PATTERN COUNT
+
+all_differ() { ! lines "$1" | sort | uniq -d | grep .; }
+
+each_once() { within has_lines "$1" $load && all_differ "$1"; } # each_once PATTERN
+
+spawn() { # spawn COUNT PROGRAM [ARGUMENT...]
+    for _ in $(seq "$1"); do
+        "$work/$2" "${@:3}" >>"$work/load.out" 2>>"$work/load.err" &
+        spawned+=($!)
+    done
+}
+
+has_members() { [ "$(evbus groups --json | grep -o silent_ms | wc -l)" = "$1" ]; } # of all groups
+
+workers() { spawn "$1" "$2" && within has_members "${3-$1}"; } # workers COUNT PROGRAM [MEMBERS]
+
+has_no_jobs() { evbus groups --json >"$work/groups" && ! grep -E '"(waiting|in_hand|dead)":[1-9]' "$work/groups"; }
+
+all_acknowledged() { within has_no_jobs; }
+
+publish_numbered() { seq -f "{\"$2\":%g}" $load | evbus pub -l "$1"; } # publish_numbered TYPE FIELD
+
+all_succeed() { # all_succeed PID...
+    local pid status=0
+    for pid; do
+        within has_ended "$pid" || kill -9 "$pid"
+        wait "$pid" || status=1
+    done
+    return $status
+}
+
+under_load() { # under_load JOB_MS SCENARIO
+    local -x JOB_MS=$1 EVBUS_GROUP_RETRY_DELAY=10ms
+    local spawned=() status=0
+    redis flushall
+    truncate -s 0 "$work"/load.{out,err}
+    "$2" || status=1
+    rm -f "$work"/{hold,deadline}
+    kill "${spawned[@]}"
+    all_succeed "${spawned[@]}" || status=1
+    tail "$work/load.err"
+    return $status
+}
+
+sends_each_invoice_once() {
+    workers 3 worker && publish_numbered order.paid id && each_once ^invoice && all_acknowledged &&
+        has_events invoice.sent $load
+}
+
+records_each_dead_letter() {
+    spawn 2 worker && workers 2 letters 4 && publish_numbered order.paid other && each_once '^its handler failed'
+}
+
+answers_each_request() {
+    workers 3 responder &&
+        seq -f '{"item":%g}' $load | xargs -d '\n' -n 1 -P 12 "$B/evbus" request -W 40s price.get >>"$work/load.out" &&
+        each_once ^asked && has_lines '"eur":3' $load
+}
+
+# Each of ten requesters sees 100 replies, of which ten are its own.
+collects_only_its_own_replies() {
+    local name requesters=()
+    for name in north south {3..10}; do
+        EVBUS_BUS_NAME=$name spawn 1 stock
+    done
+    within shows '^10$' redis pubsub numsub evbus:events:stock.query || return
+    for _ in {1..10}; do
+        "$work/requester" >>"$work/load.out" 2>>"$work/load.err" &
+        requesters+=($!)
+    done
+    within has_lines ^reply 100
+    touch "$work/deadline"
+    all_succeed "${requesters[@]}" && has_lines ^reply 100 && has_lines '^reply from north' 10
+}
+
+uses_each_time_slot_once() {
+    workers 3 rate && evbus pub api.call --count $load && each_once ^calling && all_acknowledged
+}
+
+overlaps_slow_calls() {
+    touch "$work/hold"
+    workers 1 rate && evbus pub api.call --count $load && within has_lines ^calling 16 && all_differ ^calling
+}
+
+reaches_and_keeps_the_concurrency_limit() {
+    local slot
+    touch "$work/hold"
+    workers 3 slots || return
+    for slot in {1..5}; do
+        evbus pub export.csv --attr "slot=$slot" --count $((load / 5))
+    done
+    within has_lines ^exporting 5 && rm "$work/hold" && within has_lines ^end $load &&
+        awk '/^end/ { running[$NF]-- } /^exporting/ && running[$NF]++ { exit 1 }' "$work/load.out"
+}
+
+keeps_only_the_last_edits() {
+    workers 3 debounce && seq $load | awk '{ print "{\"id\":" $1 % 10 "}" }' | evbus pub -l doc.edited &&
+        within has_lines ^end $load && all_acknowledged &&
+        seq -f '{"id":%g}' 0 9 | evbus pub -l doc.edited --correlation last-edit && all_acknowledged &&
+        evbus history --waiting --json >>"$work/load.out" && has_lines doc.settled 10 && has_lines last-edit 10
+}
+
+rejects_only_stale_jobs() {
+    workers 3 expiry &&
+        seq -f '{"type":"code.send","eventId":"old%g","data":1,"timestamp":"2020-01-01T00:00:00.000Z"}' $load |
+        evbus pub --envelope && evbus pub code.send --count $load && each_once ^sending &&
+        within has_events code.send.dead $load && has_lines old 0
+}
+
+publish_mail() { evbus pub mail.bulk --count $load && evbus pub mail.urgent --count $load; }
+
+handles_both_priorities() {
+    workers 3 priorities 6 && publish_mail && within has_lines '^sending mail.urgent' $load &&
+        within has_lines '^sending mail.bulk' $load && all_acknowledged
+}
+
+takes_all_urgent_jobs_first() {
+    workers 1 priorities_prefetched 2 && publish_mail && within has_lines ^sending $((2 * load)) &&
+        diff <(lines ^sending | uniq) <(printf 'sending mail.%s\n' urgent bulk)
+}
+
+stores_each_row_once() {
+    workers 3 batches && evbus pub row.added --count $((10 * load)) && all_acknowledged &&
+        diff <(lines ^storing | awk '{ sum += $2 } END { print sum }') <(echo $((10 * load)))
+}
+
+fills_its_batches() {
+    workers 1 batches_prefetched && evbus pub row.added --count $load && within has_lines '^storing 100' $((load / 100))
+}
+
+resizes_each_image_once() { workers 3 loop && publish_numbered image.added id && each_once ^resizing; }
+
+relays_each_row_once() {
+    local relays=()
+    rm -f "$work/db"
+    for _ in 1 2 3; do
+        "$work/relay" "$work/db" {1..100} &
+        relays+=($!)
+    done
+    all_succeed "${relays[@]}" && has_events order.placed 300 && one_event_for_each_row
+}
+
+variant() { # variant NAME HEADING SED_SCRIPT
+    check "$1 compiles" build "$1" "$2" "$patient; $line_buffered; $3" -include "$work/pace.h"
+}
+
+# No verdict may depend on time: a file ends the requester's wait, and the other two begin with all jobs prefetched.
+variant requester 'The requester' "s|time(NULL) >= deadline|deadline \\&\\& access(\"$work/deadline\", F_OK) == 0|"
+variant priorities_prefetched Priorities "s/for (int rc/await_jobs(high, $load); await_jobs(low, 1); &/"
+variant batches_prefetched 'Handling jobs' "s/for (int n/await_jobs(queue, $load); &/"
+
+for scenario in sends_each_invoice_once records_each_dead_letter answers_each_request collects_only_its_own_replies \
+    uses_each_time_slot_once reaches_and_keeps_the_concurrency_limit keeps_only_the_last_edits rejects_only_stale_jobs \
+    handles_both_priorities stores_each_row_once resizes_each_image_once; do
+    for job_ms in 0 15; do
+        check "a recipe ${scenario//_/ }, with jobs of $job_ms ms" under_load $job_ms $scenario
+    done
+done
+for scenario in overlaps_slow_calls takes_all_urgent_jobs_first fills_its_batches relays_each_row_once; do
+    check "a recipe ${scenario//_/ }" under_load 0 $scenario
+done
