@@ -80,6 +80,34 @@ linked() { # man(1) finds every function: by its page's own name, or by a link
     done
 }
 
+# A function that HISTORY does not name belongs to the sentence that names none, such as "The others were added in".
+releases_named() { # NAME RELEASE
+    awk 'FNR == 1 { count = 0 }
+        /^\.Sh/ { section = $2 }
+        section == "SYNOPSIS" && $1 == ".Fo" { page[$2] = FILENAME }
+        section == "HISTORY" && $1 == ".Fn" { named[++count] = $2 }
+        section == "HISTORY" && sub(/.*added in libevbus /, "") {
+            sub(/\.$/, "")
+            if (count == 0) others[FILENAME] = $0
+            while (count > 0) release[named[count--]] = $0
+        }
+        END { for (name in page) print name, (name in release ? release[name] : others[page[name]]) }' man/*.3
+}
+
+# 0.1.0 and 0.2.0 share a symbol version. Inline functions and those of libevbus-test have none, so any release passes.
+releases_agree() {
+    releases_named | awk 'NR == FNR {
+            if (sub(/^LIBEVBUS_/, "")) version = $1 == "0" ? "0.[12].0" : $1 ".0"
+            if (sub(/;$/, "")) wanted[$1] = version
+            next
+        }
+        $2 == "" || ($1 in wanted && $2 !~ "^" wanted[$1] "$") {
+            print $1 ": HISTORY says \"" $2 "\", and lib/libevbus.map \"" wanted[$1] "\""
+            bad = 1
+        }
+        END { exit bad || FNR == 0 }' lib/libevbus.map -
+}
+
 # ---- names of other things ----
 
 constants_exist() { # constants of the headers, or variables of settings; line 2 is the title
@@ -305,6 +333,7 @@ check 'NAME and SYNOPSIS name the same' names_agree
 check 'no function is spoken of that does not exist' functions_exist
 check 'evbus.3 lists every function' overview_complete
 check 'a page or a link for every function' linked
+check 'HISTORY names the release that added each function' releases_agree
 check 'constants exist' constants_exist
 check 'settings exist' settings_exist
 check 'options of subscriptions' options_agree evbus_subscribe.3 Options of_subs HANDLER
