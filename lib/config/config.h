@@ -69,7 +69,7 @@ enum evb_cfg_warning {
     EVB_WARNING_ALIAS_SERVER,   /* or a file's server */
     EVB_WARNING_ALIAS_TLS,      /* or a file's TLS */
     EVB_WARNING_OTHER_PASSWORD, /* the password is from a source that names another server */
-    EVB_WARNING_OTHER_DATABASE, /* likewise the database */
+    EVB_WARNING_OTHER_DATABASE, /* likewise the database, or an alias's port */
     EVB_WARNING_COUNT
 };
 const char *evb_config_warning(const evbus_config *config,

@@ -9,6 +9,7 @@
 #include "base/json.h"
 #include "base/list.h"
 #include "config/config_value.h"
+#include "config/hosts.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -81,8 +82,10 @@ static bool alias_overrides(const evbus_config *config, enum evb_cfg id)
 {
     const evbus_config *file = binding_file(config);
 
-    return file && evb_config_is_set(file, id) && comes_from(config, EVB_LAYER_ALIAS, id) &&
-           differs(config, file, id);
+    if (!file || !comes_from(config, EVB_LAYER_ALIAS, id))
+        return false;
+    bool is_implied = id == EVB_CFG_REDIS_DB && evb_config_is_set(file, EVB_CFG_REDIS_URL);
+    return (is_implied || evb_config_is_set(file, id)) && differs(config, file, id);
 }
 
 static void describe_override(char *out, const char *alias, const char *what, const char *origin)
@@ -146,14 +149,14 @@ static void check_owner(const evbus_config *config, enum evb_cfg id, char *out)
     int layer = config->values[id].rank / 2;
     const evbus_config *owner = config->layers[layer];
 
-    if (out[0] || !evb_config_is_set(config, id) || !server_origin(owner) ||
-        evb_config_uses_memory(owner) || evb_config_uses_memory(config))
+    if (out[0] || !evb_config_is_set(config, id) || !comes_from(config, layer, id) ||
+        !server_origin(owner) || evb_config_uses_memory(owner) || evb_config_uses_memory(config))
         return;
-    enum evb_cfg server = evb_config_server_setting(config);
-    if (comes_from(config, layer, server) || find_server_difference(config, owner) == EVB_CFG_COUNT)
+    enum evb_cfg server = find_server_difference(config, owner);
+    if (server == EVB_CFG_COUNT || comes_from(config, layer, server))
         return;
     snprintf(out, WARNING_TEXT,
-             "%s (%s) belongs to the server from %s, but is used for the one from %s: give the "
+             "%s (%s) belongs to one server (%s), but is used for another (%s): give the "
              "server, its password and its database in one source",
              evbus_config_key((int)id), evb_config_origin(config, id), server_origin(owner),
              evb_config_origin(config, server));
@@ -168,10 +171,14 @@ static void check_password(const evbus_config *config, char *out)
         check_owner(config, EVB_CFG_SENTINEL_PASSWORD, out);
 }
 
-static void check_database(const evbus_config *config, char *out)
+static void check_database_and_port(const evbus_config *config, char *out)
 {
     if (evb_config_number(config, EVB_CFG_REDIS_DB) != 0)
         check_owner(config, EVB_CFG_REDIS_DB, out);
+    if (evb_config_server_setting(config) == EVB_CFG_REDIS_HOST &&
+        evb_config_number(config, EVB_CFG_REDIS_PORT) != EVB_REDIS_PORT &&
+        comes_from(config, EVB_LAYER_ALIAS, EVB_CFG_REDIS_PORT))
+        check_owner(config, EVB_CFG_REDIS_PORT, out);
 }
 
 int evb_config_find_conflicts(evbus_config *draft)
@@ -184,7 +191,7 @@ int evb_config_find_conflicts(evbus_config *draft)
                   {EVB_WARNING_ALIAS_SERVER, check_server},
                   {EVB_WARNING_ALIAS_TLS, check_tls},
                   {EVB_WARNING_OTHER_PASSWORD, check_password},
-                  {EVB_WARNING_OTHER_DATABASE, check_database}};
+                  {EVB_WARNING_OTHER_DATABASE, check_database_and_port}};
     bool wants_redis = evb_config_wants_redis(draft);
 
     for (size_t i = 0; i < EVB_COUNT(checks); i++) {
