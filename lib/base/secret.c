@@ -27,7 +27,7 @@ static size_t find_after(const char *text, size_t length, const char *mark)
  * to the end of the text, because people forget to escape '&' and '@'. */
 static struct span find_span(const char *text, size_t length, size_t login)
 {
-    static const char *const marks[] = {"password=", "pwd=", "private key-"};
+    static const char *const marks[] = {"password=", "pass_word=", "pwd=", "private key-"};
     struct span span = {length, length};
 
     for (size_t at = login + 1; at < length; at++)

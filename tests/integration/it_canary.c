@@ -149,14 +149,15 @@ static void search_command_line(struct program *program)
 
 START_TEST(tool_hides_it)
 {
-    static char *const flags[] = {"--url",  "--host", "--socket", "--user",  "--cacert",
-                                  "--cert", "--key",  "--sni",    "--config"};
+    static char *const flags[] = {"--url",  "--host", "--socket", "--user",   "--cacert",
+                                  "--cert", "--key",  "--sni",    "--config", "--env-prefix"};
     static char *const reports[] = {"health", "stats", "services", "groups", "durables"};
     start_server(_i);
     for (size_t i = 0; i < COUNT(flags); i++) {
         search_output(flags[i], START("evbus", flags[i], url, "config", "dump"));
         search_output(flags[i], START("evbus", flags[i], url, "doctor"));
     }
+    search_output("no flag", START("evbus", "health", url));
     search_output("pub --file", START("evbus", "pub", "--file", url, "t"));
     search_output("history --file", START("evbus", "history", "--trace", "x", "--file", url));
     for (size_t i = 0; i < COUNT(reports) && _i < WORKING_SPELLINGS; i++)

@@ -119,6 +119,10 @@ int cli_usage(const char *command, const char *format, ...)
     vsnprintf(line, sizeof line, format, args);
     va_end(args);
     char *url = strstr(line, "://"); /* it may quote a URL that has lost its flag */
+    char *at = strrchr(line, '@');
+    if (!url && at) /* user:password@host */
+        for (url = at; url > line && url[-1] != ' ';)
+            url--;
     if (url)
         evb_secret_mask_value(url);
     cli_error("%s", line);
@@ -265,7 +269,7 @@ static int take_env_prefix(struct cli *cli, const char *prefix)
     if (prefix[length] || length > PREFIX_MAX) {
         cli_error("env-prefix: \"%s\" cannot begin a variable's name: use at most %d letters, "
                   "digits and underscores",
-                  prefix, PREFIX_MAX);
+                  evb_secret_is_in_value(prefix) ? "****" : prefix, PREFIX_MAX);
         return -1;
     }
     cli->env_prefix = prefix;
