@@ -2,7 +2,6 @@
 #include "bus/interest.h"
 #include "base/alloc.h"
 #include "bus/notices.h"
-#include <stdio.h>
 #include <string.h>
 
 static struct evb_map *map_of(struct evbus *bus, bool pattern)
@@ -67,11 +66,9 @@ static void show(struct evbus *bus, const struct evb_via *via, struct evb_entry 
                        via->wire == EVB_WIRE_REFUSED ? via->lacks : EVB_RIGHT_BOTH);
     if (via->wire != EVB_WIRE_REFUSED)
         return;
-    char permission[EVB_RIGHT_TEXT], text[EVB_LOG_LINE];
+    char permission[EVB_RIGHT_TEXT];
     evb_interest_lacks(bus, entry, permission, sizeof permission);
-    snprintf(text, sizeof text, "the subscription to %.255s is refused: %.700s", entry->pattern,
-             permission);
-    evb_notice(bus, text);
+    evb_notice_refusal(bus, entry, permission);
 }
 
 static void enter(struct evbus *bus, struct evb_entry *entry)

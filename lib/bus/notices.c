@@ -154,6 +154,14 @@ void evb_notice(struct evbus *bus, const char *text)
     add(bus, SLOT_OTHER, SLOTS - 1, text);
 }
 
+void evb_notice_refusal(struct evbus *bus, const struct evb_entry *entry, const char *why)
+{
+    char text[EVB_LOG_LINE];
+    snprintf(text, sizeof text, "the subscription to %.255s is refused: %.700s", entry->pattern,
+             why);
+    evb_notice(bus, text);
+}
+
 void evb_notices_on_state(struct evb_partition *part, enum evb_redis_state from,
                           enum evb_redis_state to)
 {

@@ -12,6 +12,8 @@ void evb_notices_start(struct evbus *bus); /* on the loop, before the first conn
 
 /* Any thread. Ignores a text that the bus has had before, and all after the first 16. */
 void evb_notice(struct evbus *bus, const char *text);
+/* The same for a subscription that Redis refuses. A standby is not refused in this sense. */
+void evb_notice_refusal(struct evbus *bus, const struct evb_entry *entry, const char *why);
 /* On the loop, after a partition's connection has changed its state. */
 void evb_notices_on_state(struct evb_partition *part, enum evb_redis_state from,
                           enum evb_redis_state to);

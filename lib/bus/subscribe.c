@@ -7,7 +7,6 @@
 #include "bus/feature.h"
 #include "bus/flow_control.h"
 #include "bus/interest.h"
-#include "bus/notices.h"
 #include "bus/started.h"
 #include "bus/tell.h"
 #include "local/call.h"
@@ -238,12 +237,6 @@ void evb_decision_set(evbus_sub *sub, struct evb_decision *decision, int result,
     snprintf(decision->why, sizeof decision->why, "%s", why ? why : "");
     evb_sub_tell(sub);
     pthread_mutex_unlock(&sub->lock);
-    if (result >= 0 || atomic_load(&sub->state) != EVB_SUB_LIVE)
-        return;
-    char text[EVB_LOG_LINE];
-    snprintf(text, sizeof text, "the subscription to %.255s is refused: %.700s",
-             sub->entry->pattern, why ? why : evbus_strerror(result));
-    evb_notice(sub->keeper, text);
 }
 
 int evb_decision_wait(evbus_sub *sub, const struct evb_decision *decision, const char *what,

@@ -1,5 +1,6 @@
 /* it_notices.c - a bus that cannot work says so on standard error, without a log. Each case runs
  * this program again, because the library notes descriptor 2 when it is loaded. */
+#include "harness/bus.h"
 #include "harness/clock.h"
 #include "harness/program.h"
 #include "harness/server.h"
@@ -25,7 +26,8 @@ enum step {
     PASS_TIME = 2,    /* lets 25 seconds pass */
     STAY = 4,         /* never closes the bus */
     SET_LOG = 8,      /* sets a log before closing */
-    SET_PASSWORD = 16 /* corrects the password, and waits for the connection */
+    STANDBY = 16,     /* another process has the same subscription */
+    SET_PASSWORD = 32 /* corrects the password, and waits for the connection */
 };
 
 static const struct row {
@@ -49,6 +51,8 @@ static const struct row {
      "REDIS_ENABLED turns Redis off, although EVBUS_REDIS_URL"},
     {NULL, NULL, "EVBUS_VARIABLE_OF_THE_PROGRAM=1", 0, NULL},
     {NULL, NULL, NULL, PASS_TIME, NULL},
+    {NULL, "durable=billing", NULL, STANDBY, NULL},
+    {NULL, "leader=billing", NULL, STANDBY, NULL},
     {LOGIN("noinfo"), "group=billing", NULL, 0, NULL},
     {LOGIN("nokeys"), NULL, NULL, 0, NULL},
     {NO_SERVER, NULL, NULL, FAIL, NULL},
@@ -140,6 +144,11 @@ START_TEST(each_cause_is_written_once)
     struct server *server = start_server();
     char number[12];
     snprintf(number, sizeof number, "%d", _i);
+    evbus *holder = row->steps & STANDBY ? server_bus(server, NULL) : NULL;
+    if (holder) {
+        evbus_sub *sub = bus_subscribe(holder, "order.paid", row->options, on_event, NULL);
+        ck_assert_int_eq(evbus_sub_wait(sub, PATIENCE_MS), 0);
+    }
     if (row->variable)
         putenv((char *)row->variable);
     struct program *program = program_start(NULL, (char *[]){self, "row", number, NULL});
@@ -153,6 +162,8 @@ START_TEST(each_cause_is_written_once)
     } else {
         ck_assert_str_eq(program->err, "");
     }
+    if (holder)
+        bus_end(holder);
     program_free(program);
     server_free(server);
 }

@@ -1,6 +1,7 @@
 /* group_state.c - the state of a group, and the timer and the job that drive it. Loop only. */
 #include "features/group/group_state.h"
 #include "base/clock.h"
+#include "bus/notices.h"
 #include "local/queue.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -104,6 +105,8 @@ void evb_member_show(struct evb_member *member)
     else
         evb_decision_set(member->sub, &member->decision,
                          stands && reads ? EVB_DECISION_GOOD : EVB_DECISION_OPEN, link->failure);
+    if (group->announce.state == EVB_GROUP_REFUSED)
+        evb_notice_refusal(group->all->bus, member->sub->entry, group->announce.why);
 }
 
 void evb_group_enter(struct evb_group *group, enum evb_group_state state, int error,

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "bus/notices.h"
 #include "local/call.h"
 #include "local/follow_up.h"
 #include "local/shortage.h"
@@ -268,6 +269,7 @@ static void refuse_twin(struct evb_durable *durable, const struct evb_durable *t
         evb_log(&bus_of(durable)->log, EVBUS_LOG_WARNING, "%s: durable: %s",
                 durable->sub->entry->pattern, why);
     durable->warned_of_twin = true;
+    evb_notice_refusal(bus_of(durable), durable->sub->entry, why);
     enter(durable, EVB_DURABLE_REFUSED, why); /* so that refuse() logs nothing */
     refuse(durable, why, STANDBY_MS);
 }
@@ -291,7 +293,9 @@ static void on_answer(const struct evb_reply *reply, void *user)
     } else if (evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
         ask_again(durable, reply->text);
     } else if (!evb_reply_fits(reply, "[:$$|$$]")) {
-        refuse(durable, error ? reply->text : "malformed reply of the script", lease_ms(durable));
+        const char *refusal = error ? reply->text : "malformed reply of the script";
+        evb_notice_refusal(bus_of(durable), durable->sub->entry, refusal);
+        refuse(durable, refusal, lease_ms(durable));
     } else if (reply->item[0]->integer == 1) {
         hold(durable, reply);
     } else if (twin) {
@@ -375,6 +379,7 @@ static void look_at(struct evb_durable *durable, bool due)
         leave(durable);
     } else if (evb_redis_lacks_history(&durable->part->redis, reason)) {
         snprintf(why, sizeof why, "Redis keeps no history: %s", reason);
+        evb_notice_refusal(bus_of(durable), durable->sub->entry, why);
         if (durable->state != EVB_DURABLE_REFUSED) /* it gets live events, without a checkpoint */
             enter(durable, EVB_DURABLE_REFUSED, why);
         evb_timer_within(&durable->timer, lease_ms(durable) / 3); /* the history may return */

@@ -231,6 +231,7 @@ static void name_target(const struct doctor *doctor, char *out, size_t room)
 /* Opening a bus finds contradictory settings and unreadable files. */
 static bool open_bus(struct doctor *doctor)
 {
+    evbus_set_log(NULL, -1, NULL, NULL); /* the report has what it would write without a log */
     if (cli_leave_services_alone(doctor->cli) == 0)
         doctor->bus = evbus_open(doctor->cli->config);
     int code = doctor->bus ? 0 : evbus_last_code();
