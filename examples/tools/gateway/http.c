@@ -28,12 +28,6 @@ enum {
     PREFLIGHT_S = 600
 };
 
-enum {
-    FLOW_NOW = LWS_RXFLOW_REASON_USER_BOOL | LWS_RXFLOW_REASON_FLAG_PROCESS_NOW,
-    FLOW_PAUSE = FLOW_NOW | LWS_RXFLOW_REASON_APPLIES_DISABLE,
-    FLOW_RESUME = FLOW_NOW | LWS_RXFLOW_REASON_APPLIES_ENABLE
-};
-
 static const struct route routes[] = {
 #define X(path, method, scope, serve) {path, LWSHUMETH_##method, SCOPE_##scope, serve},
     ROUTE_TABLE(X)
@@ -48,6 +42,8 @@ void request_answer_take(struct request *request, int status, struct message *an
     message_unref(request->answer);
     request->status = status;
     request->answer = answer;
+    connection_set_phase(request->wsi, PHASE_RESPONDING);
+    lws_set_timeout(request->wsi, PENDING_TIMEOUT_HTTP_CONTENT, REQUEST_S);
     lws_callback_on_writable(request->wsi);
 }
 
@@ -100,6 +96,8 @@ void request_wait_until(struct request *request, struct job *job, int ms,
 {
     request->job = job;
     request->overdue = overdue;
+    if (request->status == 0)
+        connection_set_phase(request->wsi, PHASE_WAITING);
     lws_set_timeout(request->wsi, PENDING_TIMEOUT_HTTP_CONTENT, 2 * ANSWER_S);
     lws_set_timer_usecs(request->wsi, ms * LWS_US_PER_MS);
 }
@@ -132,28 +130,13 @@ void request_wait_for_search(struct request *request, struct job *job)
     request_wait_until(request, job, ANSWER_S * 1000, check_search);
 }
 
-/* The connection is not read meanwhile, because libwebsockets polls early input without a pause. */
 void request_suspend(struct request *request, struct job *job)
 {
     request->job = job;
     free(request->body);
     request->body = NULL;
     lws_set_timeout(request->wsi, NO_PENDING_TIMEOUT, 0);
-    lws_rx_flow_control(request->wsi, FLOW_PAUSE);
-}
-
-void request_resume(struct request *request)
-{
-    request->job = NULL;
-    lws_set_timeout(request->wsi, PENDING_TIMEOUT_HTTP_CONTENT, 2 * ANSWER_S);
-    lws_rx_flow_control(request->wsi, FLOW_RESUME);
-}
-
-/* Whether a connection has sent more than was asked for, such as its next request. libwebsockets
- * 4.1 loses its place in such a body, and then looks at it for ever. */
-static bool has_sent_ahead(struct lws *wsi)
-{
-    return lws_service_adjust_timeout(lws_get_context(wsi), 1, 0) == 0;
+    connection_set_phase(request->wsi, PHASE_WAITING);
 }
 
 static int unacked_bytes(int fd)
@@ -182,22 +165,11 @@ static bool note_progress(struct request *request)
     return has_read;
 }
 
-/* A download lasts while the client reads. Only one with pending input gets no more time, because
- * libwebsockets polls that input without a pause. */
-static void check_download(struct request *request)
-{
-    char byte;
-    struct lws *wsi = request->wsi;
-    bool has_input = recv(lws_get_socket_fd(wsi), &byte, 1, MSG_PEEK | MSG_DONTWAIT) >= 0 ||
-                     (request->ends && has_sent_ahead(wsi));
-    if (has_input || !note_progress(request))
-        lws_set_timeout(wsi, PENDING_TIMEOUT_LAGGING, LWS_TO_KILL_ASYNC);
-}
-
+/* A download lasts while the client reads. */
 static void on_timer(struct request *request)
 {
-    if (request->is_sending)
-        check_download(request);
+    if (request->is_sending && !note_progress(request))
+        lws_set_timeout(request->wsi, PENDING_TIMEOUT_LAGGING, LWS_TO_KILL_ASYNC);
     if (request->status == 0 && request->job && request->overdue)
         request->overdue(request);
 }
@@ -368,9 +340,18 @@ static const struct route *find_route(const char *path)
 static long long body_size(struct lws *wsi)
 {
     char text[24];
-    if (lws_hdr_copy(wsi, text, sizeof text, WSI_TOKEN_HTTP_CONTENT_LENGTH) > 0)
-        return atoll(text);
+    int length = lws_hdr_copy(wsi, text, sizeof text, WSI_TOKEN_HTTP_CONTENT_LENGTH);
+    if (length != 0)
+        return length > 0 ? atoll(text) : -1;
     return lws_hdr_total_length(wsi, WSI_TOKEN_HTTP_TRANSFER_ENCODING) > 0 ? -1 : 0;
+}
+
+/* Without a length, libwebsockets takes all further input for the body of these methods. */
+static bool has_endless_body(const struct request *request)
+{
+    return lws_hdr_total_length(request->wsi, WSI_TOKEN_HTTP_CONTENT_LENGTH) <= 0 &&
+           (request->method == LWSHUMETH_POST || request->method == LWSHUMETH_PUT ||
+            request->method == LWSHUMETH_PATCH);
 }
 
 /* False: refused. */
@@ -411,7 +392,10 @@ static int invite_body(struct request *request)
     }
     memcpy(bytes + LWS_PRE, line, sizeof line);
     int rc = lws_write(request->wsi, bytes + LWS_PRE, sizeof line - 1, LWS_WRITE_HTTP_HEADERS);
-    return rc < 0 ? -1 : 0;
+    if (rc >= 0 && !lws_partial_buffered(request->wsi))
+        return 0;
+    connection_set_phase(request->wsi, PHASE_CLOSING); /* it has not read earlier responses */
+    return -1;
 }
 
 /* A preflight has no token. From an allowed origin it succeeds for any path, so that the page can
@@ -446,6 +430,8 @@ static void admit(struct request *request, const char *path)
     request->gateway->request_count += request->route != NULL;
 }
 
+/* libwebsockets 4.1 loops for ever on a request with a body if it has read that request together
+ * with an earlier one. So a connection is reused only if exactly one whole request was read. */
 static int on_writable(struct request *request)
 {
     struct lws *wsi = request->wsi;
@@ -453,10 +439,10 @@ static int on_writable(struct request *request)
     if (request->status == 0)
         return 0;
     if (is_first)
-        request->ends |= has_sent_ahead(wsi);
+        request->ends |= request->is_body_pending || connections_hold_input(lws_get_context(wsi));
     int rc = write_answer(request);
     if (rc == 0 && (unwritten(request) > 0 || lws_partial_buffered(wsi))) {
-        if (is_first) { /* check_download() takes over from the fixed time limit */
+        if (is_first) { /* on_timer() takes over from the fixed time limit */
             lws_set_timeout(wsi, NO_PENDING_TIMEOUT, 0);
             note_progress(request);
         }
@@ -464,7 +450,11 @@ static int on_writable(struct request *request)
         return 0;
     }
     bool ends = request->ends || request->is_stream_head;
-    lws_set_opaque_user_data(wsi, NULL);
+    if (ends)
+        connection_linger(wsi, request->gateway->settings.body_bytes);
+    else
+        connection_set_phase(wsi, PHASE_IDLE);
+    connection_set_session(wsi, NULL);
     lws_set_timer_usecs(wsi, LWS_SET_TIMER_USEC_CANCEL);
     request_free(request);
     return rc != 0 || ends || lws_http_transaction_completed(wsi) ? -1 : 0;
@@ -475,7 +465,10 @@ static int on_request(struct gateway *gateway, struct lws *wsi, const char *path
     struct request *request = request_new(gateway, wsi);
     if (!request)
         return -1;
-    lws_set_opaque_user_data(wsi, request);
+    connection_set_session(wsi, &request->session);
+    connection_set_phase(wsi, PHASE_READING);
+    request->is_body_pending = body_size(wsi) != 0;
+    request->ends = has_endless_body(request);
     admit(request, path);
     if (request->method == LWSHUMETH_POST || body_size(wsi) != 0) {
         if (!expect_body(request) || request->body_room > 0)
@@ -496,17 +489,25 @@ static void on_body(struct request *request, const char *bytes, size_t length)
     request->body_length += length;
 }
 
+/* libwebsockets has cancelled the time limit. It repeats this call for input after the body. */
 static void on_body_end(struct request *request)
 {
-    if (request->status != 0 || request->body_room == 0 || request->job)
+    if (!request->is_sending)
+        lws_set_timeout(request->wsi, PENDING_TIMEOUT_HTTP_CONTENT, REQUEST_S);
+    if (!request->is_body_pending) {
+        request->ends |= body_size(request->wsi) != 0;
         return;
-    request->body[request->body_length] = '\0';
-    request->route->serve(request);
+    }
+    request->is_body_pending = false;
+    if (request->status == 0) {
+        request->body[request->body_length] = '\0';
+        request->route->serve(request);
+    }
 }
 
 /* ---- WebSocket ---- */
 
-/* 0: go on; 1: refused, and answered. */
+/* 0: go on; -1: refused. */
 static int on_websocket(struct gateway *gateway, struct lws *wsi)
 {
     char path[PATH_ROOM] = "";
@@ -529,10 +530,16 @@ static int on_websocket(struct gateway *gateway, struct lws *wsi)
     } else {
         client = websocket_open(gateway, wsi, &request->pass.access);
     }
-    int rc = client ? 0 : request->status && write_answer(request) == 0 ? 1 : -1;
-    lws_set_opaque_user_data(wsi, client);
+    if (client) {
+        connection_set_session(wsi, &client->session);
+        connection_set_phase(wsi, PHASE_READING);
+    } else if (request->status != 0) {
+        request->ends = true;
+        write_answer(request);
+        connection_linger(wsi, gateway->settings.body_bytes);
+    }
     request_free(request);
-    return rc;
+    return client ? 0 : -1;
 }
 
 /* The gateway speaks only HTTP/1.1, and a server may ignore an offer of h2c. libwebsockets has no
@@ -541,8 +548,10 @@ static int on_websocket(struct gateway *gateway, struct lws *wsi)
  * and released the headers, including `protocol`. */
 static int on_upgrade(struct gateway *gateway, struct lws *wsi, char *protocol)
 {
-    if (lws_hdr_total_length(wsi, WSI_TOKEN_UPGRADE) <= 0)
+    if (lws_hdr_total_length(wsi, WSI_TOKEN_UPGRADE) <= 0) {
+        connection_linger(wsi, gateway->settings.body_bytes);
         return -1;
+    }
     if (strcasecmp(protocol, "h2c") != 0)
         return on_websocket(gateway, wsi);
     protocol[0] = '-';
@@ -570,7 +579,7 @@ static void on_end(struct lws *wsi, struct session *session)
 {
     if (!session)
         return;
-    lws_set_opaque_user_data(wsi, NULL);
+    connection_set_session(wsi, NULL);
     if (session->kind == SESSION_CLIENT)
         client_free((struct client *)session);
     else
@@ -581,10 +590,15 @@ int http_callback(struct lws *wsi, enum lws_callback_reasons reason, void *user,
                   size_t length)
 {
     struct gateway *gateway = lws_context_user(lws_get_context(wsi));
-    struct session *session = lws_get_opaque_user_data(wsi);
+    struct session *session = connection_session(wsi);
     bool is_client = session && session->kind == SESSION_CLIENT;
     (void)user;
     switch (reason) {
+    case LWS_CALLBACK_FILTER_NETWORK_CONNECTION:
+        connections_on_accept(wsi);
+        return 0;
+    case LWS_CALLBACK_SERVER_NEW_CLIENT_INSTANTIATED:
+        return connection_open(wsi) ? 0 : -1;
     case LWS_CALLBACK_HTTP:
         return on_request(gateway, wsi, in);
     case LWS_CALLBACK_HTTP_BODY:
@@ -616,8 +630,10 @@ int http_callback(struct lws *wsi, enum lws_callback_reasons reason, void *user,
         return is_client ? on_client_writable((struct client *)session, wsi) : -1;
     case LWS_CALLBACK_CLOSED:
     case LWS_CALLBACK_CLOSED_HTTP:
+    case LWS_CALLBACK_RAW_CLOSE_FILE:
     case LWS_CALLBACK_WSI_DESTROY:
         on_end(wsi, session);
+        connection_free(wsi);
         return 0;
     case LWS_CALLBACK_EVENT_WAIT_CANCELLED:
         gateway_run_posted(gateway);

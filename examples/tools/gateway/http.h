@@ -4,6 +4,7 @@
 #ifndef GATEWAY_HTTP_H
 #define GATEWAY_HTTP_H
 #include "client.h"
+#include "connection.h"
 #include "gateway.h"
 #include "guard.h"
 #include "message.h"
@@ -32,7 +33,8 @@ struct request {
     struct pass pass;
     char *body; /* owned: body_room bytes and a NUL */
     size_t body_length, body_room;
-    struct job *job; /* borrowed: what it waits for */
+    bool is_body_pending; /* libwebsockets expects more of it */
+    struct job *job;      /* borrowed: what it waits for */
     void (*overdue)(struct request *request);
     int64_t query_pages; /* that statistic at the last check of a search */
     /* the answer */
@@ -40,7 +42,7 @@ struct request {
     const char *type;
     const char *policy;     /* what a page may load (Content-Security-Policy); NULL: no page */
     struct message *answer; /* owned; NULL: empty */
-    bool ends;              /* the connection, too, because the body was not read */
+    bool ends;              /* the connection, too, because the client may have sent more */
     bool is_stream_head;    /* it answers HEAD for a stream, and so has no length */
     /* sending the answer */
     bool is_sending;       /* the head is out */
@@ -63,9 +65,8 @@ void request_wait_until(struct request *request, struct job *job, int ms,
                         void (*overdue)(struct request *request));
 /* It waits for a history query for as long as Redis keeps answering. */
 void request_wait_for_search(struct request *request, struct job *job);
-/* It waits without a time limit, until the job's holder resumes and answers it. Frees the body. */
+/* It waits without a time limit, until the job's holder answers it. Frees the body. */
 void request_suspend(struct request *request, struct job *job);
-void request_resume(struct request *request);
 /* A parameter of the URL; NULL: it is not there. "type" and "eventType" stand in for each other. */
 const char *request_parameter(struct request *request, const char *name, char *value, size_t room);
 

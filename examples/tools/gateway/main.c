@@ -22,9 +22,13 @@
 
 enum {
     SPARE_FILES = 512, /* descriptors for other things than clients */
+    OWN_FILES = 64,    /* those of them that no connection may take */
     CONNECT_MS = 2000,
-    CLOSE_MS = 200, /* at least, for what was flushed */
-    REQUEST_S = 30, /* for a client to send its request; the defaults are 5 to 15 seconds */
+    CLOSE_MS = 200,        /* at least, for what was flushed */
+    IDLE_S = 620,          /* load balancers keep an idle connection for up to 10 minutes */
+    READ_BYTES = 17 << 10, /* above a TLS record, so that no input stays hidden in OpenSSL */
+    FRAME_BYTES = 4096,    /* the buffer of each WebSocket client */
+    CHECK_EVERY_TURNS = 16,
     SECOND_US = 1000000,
     ALIVE_EVERY_S = 15,
     READ_US = 20000, /* while past events come */
@@ -46,7 +50,7 @@ static void every_second(lws_sorted_usec_list_t *timer)
     clients_check(gateway);
     hub_check(&gateway->hub);
     dashboard_second(gateway);
-    sse_check_input(gateway);
+    connections_evict_idle();
     if (++seconds % ALIVE_EVERY_S == 0)
         sse_keep_alive(gateway);
     lws_sul_schedule(gateway->context, 0, timer, every_second, SECOND_US);
@@ -121,6 +125,8 @@ static int on_loop(struct lws *wsi, enum lws_callback_reasons reason, void *user
 {
     if (reason != LWS_CALLBACK_RAW_RX_FILE)
         return http_callback(wsi, reason, user, in, length);
+    if (connection_is_lingering(wsi))
+        return connection_discard_input(wsi);
     struct gateway *gateway = lws_context_user(lws_get_context(wsi));
     return lws_get_socket_fd(wsi) == signal_pipe[0] ? read_signal(gateway)
                                                     : hub_drain(&gateway->hub);
@@ -128,7 +134,7 @@ static int on_loop(struct lws *wsi, enum lws_callback_reasons reason, void *user
 
 /* One protocol serves everything, because a WebSocket client can select any by its name. */
 static const struct lws_protocols protocols[] = {
-    {"http", on_loop, 0, 0, 0, NULL, 0},
+    {"http", on_loop, 0, FRAME_BYTES, 0, NULL, 0},
     {NULL, NULL, 0, 0, 0, NULL, 0},
 };
 
@@ -246,6 +252,8 @@ static struct lws_vhost *listen_on(struct gateway *gateway)
         .max_http_header_data = HEADER_BYTES,
         .timeout_secs = REQUEST_S,
         .timeout_secs_ah_idle = REQUEST_S,
+        .keepalive_timeout = IDLE_S,
+        .pt_serv_buf_size = READ_BYTES,
         .server_string = "evbus-gateway",
         .retry_and_idle_policy = &idle,
         .ssl_cert_filepath = settings->cert,
@@ -284,6 +292,8 @@ static bool start(struct gateway *gateway)
         return false;
     }
     limit_files(settings);
+    int files = (int)sysconf(_SC_OPEN_MAX);
+    connections_init(files > 2 * OWN_FILES ? files - OWN_FILES : files / 2);
     if (settings->tokens) {
         mask_signal(SIG_BLOCK, SIGHUP);
         gateway->tokens = tokens_load(settings->tokens, NULL);
@@ -319,8 +329,9 @@ static int run(struct gateway *gateway)
 {
     every_second(&gateway->second);
     read_replays(&gateway->replays);
-    while (!is_over(gateway) && lws_service(gateway->context, 0) >= 0)
-        ;
+    for (unsigned turn = 1; !is_over(gateway) && lws_service(gateway->context, 0) >= 0; turn++)
+        if (turn % CHECK_EVERY_TURNS == 0)
+            connections_check(gateway->context);
     int64_t left_ms = gateway->end_ms - now_ms();
     if (evbus_close(gateway->bus, left_ms > CLOSE_MS ? (int)left_ms : CLOSE_MS) == 0)
         return EXIT_SUCCESS;

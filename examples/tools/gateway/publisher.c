@@ -103,7 +103,7 @@ static void remove_first(struct queue *queue)
     struct waiter *waiter = queue->first;
     struct request *request = waiter->link.owner;
     if (request)
-        request_resume(request);
+        request->job = NULL;
     queue->first = waiter->next;
     publisher.count--;
     publisher.bytes -= waiter->bytes;

@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
 
 enum { RETRY_LEAST_MS = 1000, RETRY_SPREAD_MS = 2000 };
 
@@ -112,7 +111,8 @@ static void become_client(struct request *request, const char *pattern, const ch
     }
     request->status = HTTP_STATUS_OK;
     int rc = http_write_head(wsi, request, "text/event-stream", LWS_ILLEGAL_HTTP_CONTENT_LEN);
-    lws_set_opaque_user_data(wsi, client);
+    connection_set_session(wsi, &client->session);
+    connection_set_phase(wsi, PHASE_STREAMING);
     request_free(request);
     if (rc == 0)
         lws_set_timeout(wsi, NO_PENDING_TIMEOUT, 0);
@@ -178,49 +178,4 @@ void sse_keep_alive(struct gateway *gateway)
         if (client->kind == &sse_kind && client->count == 0)
             client_send(client, comment);
     message_unref(comment);
-}
-
-/* Whether the loop has input that it cannot get rid of. */
-static bool is_clogged(const struct gateway *gateway)
-{
-    return lws_service_adjust_timeout(gateway->context, 1, 0) == 0;
-}
-
-static void let_speak(struct gateway *gateway, bool may)
-{
-    for (struct client *client = gateway->clients; client; client = client->next)
-        if (client->kind == &sse_kind)
-            lws_rx_flow_control(client->wsi, may);
-}
-
-/* Whether there is something to read, or the end. */
-static bool has_input(const struct client *client)
-{
-    char byte;
-    return recv(lws_get_socket_fd(client->wsi), &byte, 1, MSG_PEEK | MSG_DONTWAIT) >= 0;
-}
-
-/* Such a client has nothing to say after its request. If it does, libwebsockets leaves that where
- * it is, and looks at it again and again, without a pause.
- *
- * What came together with the request is in the library already, which does not tell whose it is.
- * But it leaves out connections that are not to be read: so each is allowed to speak alone. */
-void sse_check_input(struct gateway *gateway)
-{
-    for (struct client *client = gateway->clients; client; client = client->next)
-        if (client->kind == &sse_kind && has_input(client))
-            client_cut(client);
-    if (!is_clogged(gateway))
-        return;
-    let_speak(gateway, false);
-    for (struct client *client = gateway->clients; client && !is_clogged(gateway);
-         client = client->next) {
-        if (client->kind != &sse_kind)
-            continue;
-        lws_rx_flow_control(client->wsi, 1);
-        if (is_clogged(gateway))
-            client_cut(client);
-        lws_rx_flow_control(client->wsi, 0);
-    }
-    let_speak(gateway, true);
 }

@@ -9,7 +9,5 @@ bool sse_is_accepted(const struct request *request); /* by its Accept header */
  * response is a stream that ends immediately. */
 void sse_postpone(struct request *request, const char *reason);
 void sse_keep_alive(struct gateway *gateway); /* now and then: a comment to clients without news */
-/* Once a second: closes clients that send something. */
-void sse_check_input(struct gateway *gateway);
 
 #endif
