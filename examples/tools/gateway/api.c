@@ -124,6 +124,21 @@ static bool fill_event(struct request *request, evbus_event *event, const json_t
     return request->status == 0;
 }
 
+/* False: refused. */
+static bool read_confirm(struct request *request, bool local_only, bool *confirm)
+{
+    char value[8] = "no";
+    request_parameter(request, "confirm", value, sizeof value);
+    *confirm = strcmp(value, "yes") == 0;
+    if (!*confirm && strcmp(value, "no") != 0)
+        request_refuse(request, 400, "confirm must be yes or no");
+    else if (*confirm && !local_only && evbus_mode(request->gateway->bus) == EVBUS_MODE_LOCAL_ONLY)
+        request_refuse(request, 503,
+                       "the gateway has no Redis to store the event: start it with --url, or set "
+                       "the option localOnly");
+    return request->status == 0;
+}
+
 static void publish(struct request *request, json_t *body)
 {
     json_t *options = json_object_get(body, "options");
@@ -152,8 +167,9 @@ static void publish(struct request *request, json_t *body)
     }
     int target = local_only ? EVBUS_LOCAL_ONLY : redis_only ? EVBUS_REDIS_ONLY : 0;
     evbus_event_set_input(event, NULL); /* events that this thread holds are not its cause */
-    if (fill_event(request, event, body))
-        publisher_submit(request, event, target);
+    bool confirm;
+    if (fill_event(request, event, body) && read_confirm(request, local_only, &confirm))
+        publisher_submit(request, event, target, confirm);
     evbus_event_unref(event);
 }
 
@@ -455,7 +471,7 @@ void api_metrics(struct request *request)
         fprintf(out,
                 "%s# HELP evbus_gateway_clients Clients.\n# TYPE evbus_gateway_clients gauge\n"
                 "evbus_gateway_clients %d\n"
-                "# HELP evbus_gateway_waiting Publish requests that wait for room.\n"
+                "# HELP evbus_gateway_waiting Publish requests that wait for room or Redis.\n"
                 "# TYPE evbus_gateway_waiting gauge\nevbus_gateway_waiting %d\n",
                 bus, gateway->client_count, publisher_waiting());
 #define X(name)                                                                                    \

@@ -15,6 +15,8 @@
 
 enum {
     UNSENT_BYTES = 65536,
+    PING_S = 30,
+    HANG_UP_S = 45,
     BURST_MS = 5000,
     BURST_STALL_MS = 1000,     /* a client that reads nothing for so long is slow */
     BURST_EVENTS_FACTOR = 128, /* of --queue-events */
@@ -247,9 +249,20 @@ static struct message *next_message(struct client *client)
     return client->count > 0 ? take_first(client) : NULL;
 }
 
+/* The ping has a payload, because libwebsockets does not report an empty pong. */
+static int write_ping(struct client *client)
+{
+    unsigned char bytes[LWS_PRE + 1] = {[LWS_PRE] = '?'};
+    client->needs_ping = false;
+    lws_callback_on_writable(client->wsi);
+    return lws_write(client->wsi, bytes + LWS_PRE, 1, LWS_WRITE_PING) < 0 ? -1 : 0;
+}
+
 int client_write(struct client *client)
 {
     struct message *message;
+    if (client->needs_ping)
+        return write_ping(client);
     do {
         message = next_message(client);
         if (!message)
@@ -286,6 +299,18 @@ static bool is_socket_full(const struct client *client)
     return poll(&socket, 1, 0) == 0;
 }
 
+static void count_silence(struct client *client)
+{
+    client->silent_s++;
+    if (client->silent_s == PING_S) {
+        client->needs_ping = true;
+        lws_callback_on_writable(client->wsi);
+    } else if (client->silent_s == HANG_UP_S) {
+        client_cut(client);
+        client->closing = "it did not answer a ping";
+    }
+}
+
 void clients_check(struct gateway *gateway)
 {
     int64_t now = now_ms();
@@ -298,6 +323,8 @@ void clients_check(struct gateway *gateway)
             trim(client, NULL);
         if (client->capacity > usual && client->count <= usual)
             resize(client, usual);
+        if (client->kind->frame == LWS_WRITE_TEXT)
+            count_silence(client);
     }
 }
 

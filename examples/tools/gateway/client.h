@@ -52,6 +52,8 @@ struct client {
     /* the kind's own */
     char *text; /* owned: the part of a message that has arrived */
     size_t text_length;
+    int silent_s; /* since its last WebSocket pong */
+    bool needs_ping;
 };
 
 /* NULL: no memory. The caller has looked at client_count. */
@@ -69,7 +71,7 @@ void client_cut(struct client *client); /* now: what was written may never arriv
 /* The connection has room. -1: close it. */
 int client_write(struct client *client);
 bool client_has_room(const struct client *client); /* for half of its queue */
-/* Once a second: ends bursts that last too long, and closes clients that read nothing. */
+/* Once a second: sends pings, ends bursts that last too long, and closes clients that read nothing. */
 void clients_check(struct gateway *gateway);
 void clients_close_all(struct gateway *gateway, const char *why);
 

@@ -33,8 +33,9 @@ struct connection {
     lws_dll2_t link; /* first; in the list of its phase */
     struct lws *wsi;
     struct session *session;
-    int64_t since_ms; /* when its phase began */
-    int linger_bytes; /* input that still extends the time limit */
+    int64_t since_ms;  /* when its phase began */
+    int linger_bytes;  /* input that still extends the time limit */
+    int reading_turns; /* WebSocket: in which nothing is written */
     bool is_paused;
 };
 
@@ -89,9 +90,9 @@ static void pause_if_blocked(struct connection *connection, bool is_writable)
     set_paused(connection, !is_writable);
 }
 
-static void cut_if_readable(struct connection *connection, bool is_readable)
+static void cut_if(struct connection *connection, bool condition)
 {
-    if (is_readable)
+    if (condition)
         cut(connection);
 }
 
@@ -109,7 +110,7 @@ static void cut_streams_with_held_input(struct lws_context *context)
     bool is_conclusive = !connections_hold_input(context);
     for (struct connection *at = first_in(PHASE_STREAMING); at && is_conclusive; at = next_of(at)) {
         set_paused(at, false);
-        cut_if_readable(at, connections_hold_input(context));
+        cut_if(at, connections_hold_input(context));
         set_paused(at, true);
     }
     pause_streams(false);
@@ -151,8 +152,9 @@ void connections_check(struct lws_context *context)
     /* With TLS, libwebsockets would wait for the client's close_notify, and spin on held input. */
     for (struct connection *at = first_in(PHASE_CLOSING); at; at = next_of(at))
         cut(at);
+    poll_each(PHASE_WAITING, 0, cut_if); /* held input can keep a reset connection open */
     poll_each(PHASE_RESPONDING, POLLOUT, pause_if_blocked);
-    poll_each(PHASE_STREAMING, POLLIN, cut_if_readable);
+    poll_each(PHASE_STREAMING, POLLIN, cut_if);
     if (connections_hold_input(context))
         cut_streams_with_held_input(context);
     connections_evict_idle();
@@ -201,10 +203,48 @@ void connection_set_session(struct lws *wsi, struct session *session)
 void connection_set_phase(struct lws *wsi, enum phase phase)
 {
     struct connection *connection = lws_get_opaque_user_data(wsi);
+    if (connection->link.owner == &connections.phases[PHASE_CLOSING])
+        return;
     lws_dll2_remove(&connection->link);
     lws_dll2_add_tail(&connection->link, &connections.phases[phase]);
     connection->since_ms = now_ms();
     set_paused(connection, phase == PHASE_WAITING);
+}
+
+/* Input is polled in the turn after resuming, and a write in that turn could pause it again. */
+bool connection_begin_frames(struct lws *wsi)
+{
+    char byte;
+    struct connection *connection = lws_get_opaque_user_data(wsi);
+    if (connection->is_paused) {
+        set_paused(connection, false);
+        if (recv(lws_get_socket_fd(wsi), &byte, 1, MSG_PEEK | MSG_DONTWAIT) >= 0 ||
+            connections_hold_input(lws_get_context(wsi)))
+            connection->reading_turns = 2;
+    }
+    if (connection->reading_turns == 0)
+        return true;
+    connection->reading_turns--;
+    lws_callback_on_writable(wsi);
+    return false;
+}
+
+/* libwebsockets 4.1 loops for ever if it reads the end of a WebSocket's input while it holds unsent
+ * output. Unlike HTTP, a paused WebSocket is still written. */
+void connection_end_frames(struct lws *wsi)
+{
+    if (!lws_partial_buffered(wsi))
+        return;
+    set_paused(lws_get_opaque_user_data(wsi), true);
+    lws_callback_on_writable(wsi);
+}
+
+/* This is the only notice that libwebsockets has begun to close a TLS connection by itself. */
+void connection_on_tls_alert(struct lws *wsi, const struct lws_ssl_info *alert)
+{
+    bool is_close_notify = (alert->ret & 0xff) == 0;
+    if (is_close_notify && (alert->where & TLS_SENT) && lws_get_opaque_user_data(wsi))
+        connection_set_phase(wsi, PHASE_CLOSING);
 }
 
 void connection_linger(struct lws *wsi, int bytes)

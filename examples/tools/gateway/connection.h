@@ -9,13 +9,16 @@
 
 enum { REQUEST_S = 30 }; /* for a client to send its request, and to begin reading the response */
 
+/* SSL_CB_ALERT and SSL_CB_WRITE, which libwebsockets declares only if it uses OpenSSL. */
+enum { TLS_ALERT = 0x4000, TLS_SENT = 0x08 };
+
 enum phase {
     PHASE_IDLE,       /* it has not sent the headers of a request */
     PHASE_READING,    /* a request's body, or WebSocket messages */
     PHASE_WAITING,    /* for the bus; it is neither read nor written */
     PHASE_RESPONDING, /* further input stays unread */
     PHASE_STREAMING,  /* Server-Sent Events; any input closes it */
-    PHASE_CLOSING,
+    PHASE_CLOSING,    /* final */
     PHASES
 };
 
@@ -34,6 +37,10 @@ void connection_free(struct lws *wsi);               /* accepts any wsi */
 struct session *connection_session(struct lws *wsi); /* borrowed, or NULL */
 void connection_set_session(struct lws *wsi, struct session *session);
 void connection_set_phase(struct lws *wsi, enum phase phase);
+/* Call these around writes to a WebSocket. False: wait for the next writable callback. */
+bool connection_begin_frames(struct lws *wsi);
+void connection_end_frames(struct lws *wsi);
+void connection_on_tls_alert(struct lws *wsi, const struct lws_ssl_info *alert);
 /* Call this before closing a connection whose client may still be sending. Unread input would reset
  * it and destroy the response (RFC 9112, section 9.6). A duplicate of the socket therefore stays
  * open, as a raw file, for `bytes` of input and then REQUEST_S at most. */

@@ -24,7 +24,6 @@ enum {
     PIECE_BYTES = 4096, /* libwebsockets sends this much at once, and copies the rest */
     PIECES_A_TURN = 64,
     RETRY_S = 5,
-    ANSWER_S = 8,
     PREFLIGHT_S = 600
 };
 
@@ -483,7 +482,7 @@ static int on_request(struct gateway *gateway, struct lws *wsi, const char *path
 
 static void on_body(struct request *request, const char *bytes, size_t length)
 {
-    if (!request->body || request->body_length + length > request->body_room)
+    if (length == 0 || !request->body || request->body_length + length > request->body_room)
         return;
     memcpy(request->body + request->body_length, bytes, length);
     request->body_length += length;
@@ -563,11 +562,16 @@ static void on_established(struct client *client, struct lws *wsi)
     char path[PATH_ROOM] = "";
     lws_hdr_copy(wsi, path, sizeof path, WSI_TOKEN_GET_URI);
     websocket_start(client, path);
+    connection_end_frames(wsi); /* after the handshake */
 }
 
 static int on_client_writable(struct client *client, struct lws *wsi)
 {
-    if (client_write(client) == 0)
+    if (!connection_begin_frames(wsi))
+        return 0;
+    int rc = client_write(client);
+    connection_end_frames(wsi);
+    if (rc == 0)
         return 0;
     if (client->closing)
         lws_close_reason(wsi, LWS_CLOSE_STATUS_GOINGAWAY, (unsigned char *)client->closing,
@@ -599,6 +603,9 @@ int http_callback(struct lws *wsi, enum lws_callback_reasons reason, void *user,
         return 0;
     case LWS_CALLBACK_SERVER_NEW_CLIENT_INSTANTIATED:
         return connection_open(wsi) ? 0 : -1;
+    case LWS_CALLBACK_SSL_INFO:
+        connection_on_tls_alert(wsi, in);
+        return 0;
     case LWS_CALLBACK_HTTP:
         return on_request(gateway, wsi, in);
     case LWS_CALLBACK_HTTP_BODY:
@@ -626,6 +633,10 @@ int http_callback(struct lws *wsi, enum lws_callback_reasons reason, void *user,
         return is_client ? 0 : -1;
     case LWS_CALLBACK_RECEIVE:
         return is_client ? websocket_receive((struct client *)session, in, length) : -1;
+    case LWS_CALLBACK_RECEIVE_PONG:
+        if (is_client)
+            ((struct client *)session)->silent_s = 0;
+        return 0;
     case LWS_CALLBACK_SERVER_WRITEABLE:
         return is_client ? on_client_writable((struct client *)session, wsi) : -1;
     case LWS_CALLBACK_CLOSED:

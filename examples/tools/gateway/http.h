@@ -12,6 +12,7 @@
 /* Room for the request line and headers. libwebsockets closes a connection that sends more, and
  * keeps the length of a header in 16 bits. */
 enum { HEADER_BYTES = 65535 };
+enum { ANSWER_S = 8 }; /* for Redis to respond, before a request gets status 504 */
 
 struct request;
 

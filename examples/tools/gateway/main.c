@@ -5,6 +5,7 @@
  * through a queue whose descriptor the loop watches, and signals through another descriptor.
  */
 #include "gateway.h"
+#include "certificate.h"
 #include "client.h"
 #include "dashboard/dashboard.h"
 #include "http.h"
@@ -106,13 +107,28 @@ static bool is_over(const struct gateway *gateway)
 
 static int signal_pipe[2];
 
+/* After loading a bad pair of files, libwebsockets reports success and fails every handshake. */
+static void reload(struct gateway *gateway)
+{
+    const struct settings *settings = &gateway->settings;
+    if (settings->tokens)
+        guard_renew(gateway);
+    if (!settings->cert)
+        return;
+    const char *reason = certificate_check(settings->cert, settings->key);
+    if (reason)
+        fprintf(stderr, "evbus-gateway: keeping the current certificate: %s\n", reason);
+    else
+        lws_tls_cert_updated(gateway->context, settings->cert, settings->key, NULL, 0, NULL, 0);
+}
+
 static int read_signal(struct gateway *gateway)
 {
     unsigned char signal;
     if (read(signal_pipe[0], &signal, sizeof signal) != sizeof signal)
         return 0;
     if (signal == SIGHUP)
-        guard_renew(gateway);
+        reload(gateway);
     else if (gateway->ending)
         gateway->end_ms = now_ms(); /* the second time: at once */
     else
@@ -195,7 +211,7 @@ static void forward_signal(int number)
 static int open_signals(const struct settings *settings)
 {
     struct sigaction action = {.sa_handler = forward_signal, .sa_flags = SA_RESTART};
-    const int numbers[] = {SIGTERM, SIGINT, settings->tokens ? SIGHUP : 0, 0};
+    const int numbers[] = {SIGTERM, SIGINT, settings->tokens || settings->cert ? SIGHUP : 0, 0};
     if (pipe(signal_pipe) != 0)
         return -1;
     for (int i = 0; i < 2; i++) {
@@ -239,7 +255,8 @@ static void wait_for_redis(const struct gateway *gateway)
 
 static struct lws_vhost *listen_on(struct gateway *gateway)
 {
-    static const lws_retry_bo_t idle = {.secs_since_valid_ping = 30, .secs_since_valid_hangup = 45};
+    /* clients_check() sends the pings, because setting a timer of libwebsockets walks all others. */
+    static const lws_retry_bo_t no_pings;
     const struct settings *settings = &gateway->settings;
     /* Without this, libwebsockets takes an IPv4 address for all addresses, and says nothing. */
     bool is_v4 = settings->address[0] && !strchr(settings->address, ':');
@@ -255,9 +272,10 @@ static struct lws_vhost *listen_on(struct gateway *gateway)
         .keepalive_timeout = IDLE_S,
         .pt_serv_buf_size = READ_BYTES,
         .server_string = "evbus-gateway",
-        .retry_and_idle_policy = &idle,
+        .retry_and_idle_policy = &no_pings,
         .ssl_cert_filepath = settings->cert,
         .ssl_private_key_filepath = settings->key,
+        .ssl_info_event_mask = TLS_ALERT,
         .options = LWS_SERVER_OPTION_EXPLICIT_VHOSTS | LWS_SERVER_OPTION_VALIDATE_UTF8 |
                    LWS_SERVER_OPTION_SKIP_SERVER_CANONICAL_NAME |
                    LWS_SERVER_OPTION_FAIL_UPON_UNABLE_TO_BIND |
@@ -294,8 +312,9 @@ static bool start(struct gateway *gateway)
     limit_files(settings);
     int files = (int)sysconf(_SC_OPEN_MAX);
     connections_init(files > 2 * OWN_FILES ? files - OWN_FILES : files / 2);
-    if (settings->tokens) {
+    if (settings->tokens || settings->cert)
         mask_signal(SIG_BLOCK, SIGHUP);
+    if (settings->tokens) {
         gateway->tokens = tokens_load(settings->tokens, NULL);
         if (!gateway->tokens) {
             say(evbus_last_error());

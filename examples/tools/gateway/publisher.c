@@ -3,15 +3,18 @@
  *
  * The bus does not count those refusals as publish_errors. The last attempt is therefore an
  * ordinary call, and the bus has the shortest publish.wait, so that this call returns promptly.
+ *
+ * A request with confirm=yes then goes on waiting, for the delivery report.
  */
 #include "publisher.h"
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #define BUS_WAIT "1ms"
 
-enum { RETRY_MIN_MS = 2, RETRY_MAX_MS = 20, EVENTS_PER_TURN = 64 };
+enum { RETRY_MIN_MS = 2, RETRY_MAX_MS = 20, EVENTS_PER_TURN = 64, EXPIRY_CHECK_MS = 100 };
 
 /* Local events need no room in the outbox, so they have their own queue. */
 enum { QUEUE_REMOTE, QUEUE_LOCAL, QUEUES };
@@ -21,8 +24,10 @@ struct waiter {
     struct waiter *next;
     evbus_event *event; /* owned */
     int target;
-    size_t bytes;
-    int64_t deadline_ms;
+    size_t bytes; /* counted while it is queued or unconfirmed */
+    int64_t since_ms;
+    bool is_queued;
+    lws_dll2_t unconfirmed;
 };
 
 struct queue {
@@ -33,9 +38,10 @@ static struct {
     struct gateway *gateway;
     int wait_ms; /* publish.wait */
     struct queue queues[QUEUES];
+    lws_dll2_owner_t unconfirmed; /* unanswered requests with confirm=yes, oldest first */
     int count;
     size_t bytes;
-    lws_sorted_usec_list_t timer;
+    lws_sorted_usec_list_t timer, expiry;
     int retry_ms; /* grows while no request leaves the queues */
     bool is_flushing;
     uint64_t flushed; /* the figure "published" when the last flush began */
@@ -43,28 +49,41 @@ static struct {
 
 /* ---- one event ---- */
 
+/* On the bus's loop. */
+static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+{
+    struct job *job = user;
+    (void)event, (void)receivers;
+    job->result = outcome;
+    job->error = error;
+    snprintf(job->reason, sizeof job->reason, "%s",
+             error ? evbus_last_error() : "the event was not sent to Redis");
+    gateway_post(job->gateway, job);
+}
+
 /* Events for everyone also reach this gateway's clients through Redis, so that they arrive in the
- * history's order and with their position. */
-static int publish(evbus_event *event, int target, int flags)
+ * history's order and with their position. `report`, unless NULL, gets the delivery report. */
+static int publish(evbus_event *event, int target, int flags, struct job *report)
 {
     evbus *bus = publisher.gateway->bus;
     if (!target && bus_is_connected(bus))
         target = EVBUS_REDIS_ONLY;
-    int rc = evbus_publish_event(bus, event, target | flags);
+    int rc = report ? evbus_publish_report(bus, event, target | flags, on_report, report)
+                    : evbus_publish_event(bus, event, target | flags);
     publisher.gateway->figures.published += rc >= 0;
     return rc;
 }
 
 /* False: the event should wait. That also helps if this thread consumes the full backlog. */
-static bool attempt(evbus_event *event, int target, bool is_last, int *rc)
+static bool attempt(evbus_event *event, int target, struct job *report, bool is_last, int *rc)
 {
-    *rc = publish(event, target, is_last ? 0 : EVBUS_NO_WAIT);
+    *rc = publish(event, target, is_last ? 0 : EVBUS_NO_WAIT, report);
     if (is_last || *rc != EVBUS_EFULL)
         return true;
     int obstacle = evbus_last_obstacle(NULL);
     if (obstacle == EVBUS_OBSTACLE_PASSING || obstacle == EVBUS_OBSTACLE_OWN)
         return false;
-    *rc = publish(event, target, 0);
+    *rc = publish(event, target, 0, report);
     return true;
 }
 
@@ -98,18 +117,58 @@ static void respond(struct request *request, const evbus_event *event, int targe
 
 /* ---- waiting ---- */
 
-static void remove_first(struct queue *queue)
+/* Its request has been answered, or has gone. */
+static void release(struct waiter *waiter)
 {
-    struct waiter *waiter = queue->first;
     struct request *request = waiter->link.owner;
     if (request)
         request->job = NULL;
-    queue->first = waiter->next;
-    publisher.count--;
-    publisher.bytes -= waiter->bytes;
-    publisher.retry_ms = RETRY_MIN_MS;
+    waiter->link.owner = NULL;
+    lws_dll2_remove(&waiter->unconfirmed);
+    if (!waiter->is_queued && waiter->bytes > 0) {
+        publisher.count--;
+        publisher.bytes -= waiter->bytes;
+        waiter->bytes = 0;
+    }
+}
+
+static void waiter_free(struct waiter *waiter)
+{
+    release(waiter);
     evbus_event_unref(waiter->event);
     free(waiter);
+}
+
+static struct job *report_job(struct waiter *waiter)
+{
+    return lws_dll2_is_detached(&waiter->unconfirmed) ? NULL : &waiter->link;
+}
+
+/* After its last publish call. If a report will follow, on_reported() frees the waiter. */
+static void conclude(struct waiter *waiter, int rc)
+{
+    struct request *request = waiter->link.owner;
+    if (report_job(waiter) && rc >= 0)
+        return;
+    if (request && report_job(waiter) && (rc == EVBUS_ENOMEM || rc == EVBUS_ESYS))
+        request_refuse(request, 503, "%s", evbus_last_error());
+    else if (request)
+        respond(request, waiter->event, waiter->target, rc);
+    waiter_free(waiter);
+}
+
+static struct waiter *take_first(struct queue *queue)
+{
+    struct waiter *waiter = queue->first;
+    queue->first = waiter->next;
+    waiter->is_queued = false;
+    publisher.retry_ms = RETRY_MIN_MS;
+    return waiter;
+}
+
+static bool has_queued(void)
+{
+    return publisher.queues[QUEUE_REMOTE].first || publisher.queues[QUEUE_LOCAL].first;
 }
 
 /* The second half of a shutdown is left for the responses and the outbox. */
@@ -122,15 +181,13 @@ static bool must_stop(const struct gateway *gateway)
 static bool serve_first(struct queue *queue)
 {
     struct waiter *waiter = queue->first;
-    struct request *request = waiter->link.owner;
+    bool is_last = now_ms() >= waiter->since_ms + publisher.wait_ms;
     int rc;
     if (must_stop(publisher.gateway))
         rc = evbus_set_error(EVBUS_ECLOSED, "the gateway is being stopped: try again");
-    else if (!attempt(waiter->event, waiter->target, now_ms() >= waiter->deadline_ms, &rc))
+    else if (!attempt(waiter->event, waiter->target, report_job(waiter), is_last, &rc))
         return false;
-    if (request)
-        respond(request, waiter->event, waiter->target, rc);
-    remove_first(queue);
+    conclude(take_first(queue), rc);
     return rc != EVBUS_EFULL;
 }
 
@@ -169,38 +226,101 @@ static void on_timer(lws_sorted_usec_list_t *timer)
         for (int i = 0; i < EVENTS_PER_TURN && queue->first; i++)
             if (!serve_first(queue))
                 break;
-    if (publisher.count > 0)
+    if (has_queued())
         schedule();
 }
 
-/* A request also holds the buffer of its headers. One request always fits. */
-static void enqueue(struct queue *queue, struct request *request, evbus_event *event, int target)
+static void enqueue(struct queue *queue, struct waiter *waiter)
+{
+    if (!has_queued())
+        schedule();
+    *(queue->first ? &queue->last->next : &queue->first) = waiter;
+    queue->last = waiter;
+    waiter->is_queued = true;
+}
+
+/* NULL: refused. A request also holds the buffer of its headers. One request always fits. */
+static struct waiter *waiter_new(struct request *request, evbus_event *event, int target)
 {
     size_t bytes = request->body_length + HEADER_BYTES;
     if (publisher.count > 0 &&
         publisher.bytes + bytes > (size_t)request->gateway->settings.waiting_bytes) {
         request_refuse(request, 429,
-                       "%d requests are waiting for room in the bus, and --waiting-bytes allows no "
-                       "more: try later",
+                       "%d requests are waiting for the bus, and --waiting-bytes allows no more: "
+                       "try later",
                        publisher.count);
-        return;
+        return NULL;
     }
     struct waiter *waiter = malloc(sizeof *waiter);
     if (!waiter) {
         request_refuse(request, 503, "out of memory");
-        return;
+        return NULL;
     }
-    *waiter = (struct waiter){.link.owner = request,
+    *waiter = (struct waiter){.link = {.gateway = request->gateway, .owner = request},
                               .event = evbus_event_ref(event),
                               .target = target,
                               .bytes = bytes,
-                              .deadline_ms = now_ms() + publisher.wait_ms};
-    *(queue->first ? &queue->last->next : &queue->first) = waiter;
-    queue->last = waiter;
+                              .since_ms = now_ms()};
+    publisher.count++;
     publisher.bytes += bytes;
     request_suspend(request, &waiter->link);
-    if (publisher.count++ == 0)
-        schedule();
+    return waiter;
+}
+
+/* ---- confirming ---- */
+
+static void refuse_unknown(const struct waiter *waiter, const char *reason)
+{
+    if (waiter->link.owner)
+        request_refuse(waiter->link.owner, 504, "the event may or may not be stored: %s", reason);
+}
+
+static void on_reported(struct job *job)
+{
+    struct waiter *waiter = lws_container_of(job, struct waiter, link);
+    struct request *request = job->owner;
+    int success = waiter->target == EVBUS_LOCAL_ONLY ? EVBUS_LOCAL_DONE : EVBUS_ACKED;
+    if (job->result == EVBUS_UNKNOWN)
+        refuse_unknown(waiter, job->reason);
+    else if (request && job->result == success)
+        respond(request, waiter->event, waiter->target, 0);
+    else if (request)
+        request_refuse(request, job->error == EVBUS_EFULL ? 429 : 503, "%s", job->reason);
+    waiter_free(waiter);
+}
+
+static void expire_unconfirmed(lws_sorted_usec_list_t *timer)
+{
+    bool is_stopping = must_stop(publisher.gateway);
+    if (is_stopping)
+        on_timer(NULL); /* refuses the queued ones, whose outcome is known */
+    while (publisher.unconfirmed.head) {
+        struct waiter *waiter =
+            lws_container_of(publisher.unconfirmed.head, struct waiter, unconfirmed);
+        if (!is_stopping && now_ms() - waiter->since_ms < ANSWER_S * 1000) {
+            lws_sul_schedule(publisher.gateway->context, 0, timer, expire_unconfirmed,
+                             EXPIRY_CHECK_MS * LWS_US_PER_MS);
+            return;
+        }
+        refuse_unknown(waiter, is_stopping ? "the gateway is being stopped"
+                                           : "Redis has not confirmed it in time: look at /health");
+        release(waiter);
+    }
+}
+
+static void submit_confirmed(struct queue *queue, struct waiter *waiter)
+{
+    int rc;
+    if (!publisher.unconfirmed.head)
+        lws_sul_schedule(publisher.gateway->context, 0, &publisher.expiry, expire_unconfirmed,
+                         EXPIRY_CHECK_MS * LWS_US_PER_MS);
+    lws_dll2_add_tail(&waiter->unconfirmed, &publisher.unconfirmed);
+    waiter->link.done = on_reported;
+    if (!queue->first &&
+        attempt(waiter->event, waiter->target, &waiter->link, publisher.wait_ms == 0, &rc))
+        conclude(waiter, rc);
+    else
+        enqueue(queue, waiter);
 }
 
 /* Parses a duration that the library has accepted. */
@@ -232,18 +352,23 @@ void publisher_fini(void)
 {
     for (int i = 0; i < QUEUES; i++)
         while (publisher.queues[i].first)
-            remove_first(&publisher.queues[i]);
+            waiter_free(take_first(&publisher.queues[i]));
 }
 
-void publisher_submit(struct request *request, evbus_event *event, int target)
+void publisher_submit(struct request *request, evbus_event *event, int target, bool confirm)
 {
     struct queue *queue =
         &publisher.queues[target == EVBUS_LOCAL_ONLY ? QUEUE_LOCAL : QUEUE_REMOTE];
     int rc;
-    if (!queue->first && attempt(event, target, publisher.wait_ms == 0, &rc))
+    if (!confirm && !queue->first && attempt(event, target, NULL, publisher.wait_ms == 0, &rc)) {
         respond(request, event, target, rc);
-    else
-        enqueue(queue, request, event, target);
+        return;
+    }
+    struct waiter *waiter = waiter_new(request, event, target);
+    if (waiter && confirm)
+        submit_confirmed(queue, waiter);
+    else if (waiter)
+        enqueue(queue, waiter);
 }
 
 int publisher_waiting(void)
@@ -253,5 +378,5 @@ int publisher_waiting(void)
 
 int publisher_waiting_max(void)
 {
-    return publisher.wait_ms ? publisher.gateway->settings.waiting_bytes / HEADER_BYTES + 1 : 0;
+    return publisher.gateway->settings.waiting_bytes / HEADER_BYTES + 1;
 }

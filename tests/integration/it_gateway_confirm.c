@@ -1,0 +1,116 @@
+/* it_gateway_confirm.c - with confirm=yes, the gateway answers from the delivery report. */
+#include "fixtures/gateway.h"
+#include <sys/socket.h>
+
+static const char plain[] = "/api/events/publish", confirmed[] = "/api/events/publish?confirm=yes";
+static const char event[] = "{\"type\":\"a\"}";
+static const char local_event[] = "{\"type\":\"a\",\"options\":{\"localOnly\":true}}";
+
+static struct web *send_waiting(int number)
+{
+    char figure[32];
+    struct web *web = send_request(NULL, confirmed, event);
+    snprintf(figure, sizeof figure, "\"waiting\":%d,", number);
+    ask_until(NULL, "/stats", figure);
+    return web;
+}
+
+static void expect_stored(int count)
+{
+    ck_assert_int_eq(server_command(server, "XLEN evbus:history:{0}"), count);
+}
+
+START_TEST(status_follows_the_report)
+{
+    evbus *bus = bus_in_format(0);
+    evbus_sub *sub = evbus_subscribe(bus, "a", "group=workers", handle_fail, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(30000)), 0);
+    ck_assert_int_ge(evbus_group_pause(bus, "a", "workers", suite_patience(30000)), 0);
+    ck_assert_int_ge(evbus_group_limit(bus, "a", "workers", 1, suite_patience(30000)), 0);
+    evbus_unsubscribe(sub);
+    bus_end(bus);
+    start(NULL);
+    answers(ask(NULL, confirmed, event), "201", "\"redis\":true");
+    expect_stored(1);
+    answers(ask(NULL, confirmed, event), "429", "workers");
+    answers(ask(NULL, confirmed, local_event), "201", "\"redis\":false");
+    answers(ask(NULL, confirmed, "{\"type\":\"evbus.a\"}"), "400", "reserved");
+    answers(ask(NULL, "/api/events/publish?confirm=true", event), "400", "yes or no");
+    answers(ask(NULL, "/api/events/publish?confirm=no", event), "201", "");
+    answers(ask(NULL, "/stats", NULL), "200", "\"waiting\":0,");
+    ends_well();
+    expect_stored(1);
+}
+END_TEST
+
+START_TEST(without_redis_only_local_events_are_confirmed)
+{
+    char *path = (char *)program_built("evbus-gateway");
+    gateway = program_start(NULL, (char *[]){path, "--listen", "127.0.0.1:0", NULL});
+    await_listening();
+    answers(ask(NULL, confirmed, event), "503", "--url");
+    answers(ask(NULL, confirmed, local_event), "201", "");
+    ends_well();
+    program_free(gateway);
+}
+END_TEST
+
+/* One event is in the outbox, and the other waits for room. */
+START_TEST(open_outcome_gets_504)
+{
+    start("--set=publish.wait=10m", "--set=outbox.events=1", NULL);
+    server_stop(server);
+    struct web *first = send_request(NULL, confirmed, event);
+    answers(ask(NULL, confirmed, event), "504", "may or may not be stored");
+    answers(response_take(first), "504", "may or may not be stored");
+    answers(ask(NULL, "/stats", NULL), "200", "\"waiting\":1,");
+    server_continue(server);
+    ends_well();
+    expect_stored(2);
+}
+END_TEST
+
+/* The second run also waits for room. */
+START_TEST(requests_count_towards_waiting_bytes)
+{
+    start("--waiting-bytes=150k", _i ? "--set=publish.wait=10m" : NULL, "--set=outbox.events=1",
+          NULL);
+    server_stop(server);
+    struct web *leaving = send_waiting(1), *staying = send_waiting(2);
+    answers(ask(NULL, confirmed, event), "429", "--waiting-bytes");
+    answers(ask(NULL, plain, local_event), "201", "");
+    setsockopt(leaving->fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
+    web_free(leaving);
+    server_continue(server);
+    answers(response_take(staying), "201", "");
+    expect_stored(2);
+    ends_well();
+}
+END_TEST
+
+START_TEST(shutdown_answers_unconfirmed_requests)
+{
+    start("--drain=4", "--set=publish.wait=10m", "--set=outbox.events=1", NULL);
+    server_stop(server);
+    struct web *sent = send_waiting(1), *queued = send_waiting(2);
+    program_signal(gateway, SIGTERM);
+    answers(response_take(sent), "504", "being stopped");
+    answers(response_take(queued), "503", "being stopped");
+    ck_assert_int_eq(program_end(gateway), 1);
+    ck_assert_msg(!strstr(gateway->err, "Sanitizer"), "%.1500s", gateway->err);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    if (skip_without_gateway())
+        return 0;
+    Suite *suite = suite_create("gateway_confirm");
+    add(suite, "statuses", status_follows_the_report);
+    suite_add(suite, "without_redis", without_redis_only_local_events_are_confirmed, 60);
+    add(suite, "open_outcome", open_outcome_gets_504);
+    tcase_add_loop_test(add(suite, "waiting_bytes", requests_count_towards_waiting_bytes),
+                        requests_count_towards_waiting_bytes, 1, 2);
+    suite_realtime(add(suite, "shutdown", shutdown_answers_unconfirmed_requests));
+    return suite_run(suite, argc, argv);
+}
