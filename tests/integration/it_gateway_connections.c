@@ -1,0 +1,264 @@
+/* it_gateway_connections.c - no client stops the gateway's loop, spins it or locks others out. */
+#include "fixtures/gateway.h"
+#include "harness/certs.h"
+#include <sys/socket.h>
+
+#define TOKEN   "valid-0123456789abcdef"
+#define READER  "reader-0123456789abcdef"
+#define PUBLISH "/api/events/publish"
+#define EVENT   "{\"type\":\"a\"}"
+#define CLIENTS "tests/fixtures/http/"
+
+enum { BODY_LIMIT = 1 << 20, SEQUENCES_PER_RUN = 25 };
+
+static const char *tokens(void)
+{
+    return write_tokens(TOKEN " publish,read,history,admin >\n" READER " read >\n");
+}
+
+static struct cert certificate(const char *name)
+{
+    return cert_make(name, (struct cert_wish){.name = name, .alt = "IP:127.0.0.1"});
+}
+
+static int exit_status(char *const argv[])
+{
+    struct program *program = program_start(NULL, argv);
+    int status = program_end(program);
+    program_free(program);
+    return status;
+}
+
+/* A loop that spins is always runnable. */
+static bool is_asleep(void *unused)
+{
+    char path[64], state = 0;
+    (void)unused;
+    snprintf(path, sizeof path, "/proc/%d/stat", (int)gateway->pid);
+    FILE *file = fopen(path, "re");
+    ck_assert_int_eq(fscanf(file, "%*d %*s %c", &state), 1);
+    fclose(file);
+    return state == 'S';
+}
+
+static void expect_served_and_asleep(void)
+{
+    answers(ask(NULL, "/health/live", NULL), "200", "live");
+    ck_assert(until(is_asleep, NULL, 30000));
+}
+
+/* Each client reads lines of METHOD PATH TOKEN FRAMING SIZE TEXT. The body is TEXT, padded with
+ * spaces to SIZE. It uses one connection until a response closes that. */
+static const struct {
+    const char *program, *arguments;
+} clients[] = {{"python3", CLIENTS "client.py"},
+               {"node", CLIENTS "client.mjs"},
+               {"go", "run " CLIENTS "client.go"},
+               {"bash", CLIENTS "client.sh"}};
+enum { CLIENT_COUNT = sizeof clients / sizeof clients[0] };
+
+static const struct {
+    int status;
+    const char *request, *text;
+} refusals[] = {{400, "POST " PUBLISH " " TOKEN " length", "[]"},
+                {401, "POST " PUBLISH " expired length", EVENT},
+                {401, "GET /stats expired none", "-"},
+                {403, "POST " PUBLISH " " READER " length", EVENT},
+                {404, "POST /nothing " TOKEN " length", EVENT},
+                {405, "PUT " PUBLISH " " TOKEN " length", EVENT},
+                {405, "PUT " PUBLISH " " TOKEN " none", "-"},
+                {411, "POST " PUBLISH " " TOKEN " chunks", EVENT},
+                {413, "POST " PUBLISH " " TOKEN " length", EVENT},
+                {426, "POST /ws " TOKEN " length", EVENT},
+                {429, "GET /events " TOKEN " none", "-"},
+                {502, "GET /api/events/history?source=redis " TOKEN " none", "-"},
+                {503, "POST " PUBLISH "?confirm=yes " TOKEN " length", EVENT}};
+
+static void add_exchange(FILE *requests, FILE *statuses, size_t row, int size)
+{
+    fprintf(requests, "%s %d %s\nPOST " PUBLISH " " TOKEN " length 64 %s\n", refusals[row].request,
+            refusals[row].status == 413 ? BODY_LIMIT + size : size, refusals[row].text,
+            "{\"type\":\"a\",\"options\":{\"localOnly\":true}}");
+    fprintf(statuses, "%d\n201\n", refusals[row].status);
+}
+
+START_TEST(clients_continue_after_each_error)
+{
+    char command[200], *input, *expected;
+    size_t input_length, expected_length;
+    snprintf(command, sizeof command, "command -v %s", clients[_i].program);
+    if (exit_status((char *[]){"sh", "-c", command, NULL}) != 0) {
+        suite_skip("it needs %s: run \"make deps-all\"", clients[_i].program);
+        return;
+    }
+    FILE *requests = open_memstream(&input, &input_length);
+    FILE *statuses = open_memstream(&expected, &expected_length);
+    for (size_t row = 0; row < sizeof refusals / sizeof refusals[0]; row++)
+        for (int size = 64; size <= BODY_LIMIT; size *= 128)
+            add_exchange(requests, statuses, row, size);
+    fclose(requests);
+    fclose(statuses);
+    start("--tokens", tokens(), "--clients=1", NULL);
+    struct web *only_client = web_get(port, "/events?type=other&access_token=" TOKEN, "");
+    web_read(only_client, ": live\n\n");
+    server_command(server, "ACL SETUSER default -publish -xrange -xrevrange");
+    snprintf(command, sizeof command, "exec %s %s http://127.0.0.1:%d", clients[_i].program,
+             clients[_i].arguments, port);
+    struct program *client = program_start(input, (char *[]){"sh", "-c", command, NULL});
+    ck_assert_msg(program_end(client) == 0, "%s: %.1500s", command, client->err);
+    ck_assert_str_eq(client->out, expected);
+    expect_served_and_asleep();
+    web_free(only_client);
+    program_free(client);
+    free(input);
+    free(expected);
+    ends_well();
+}
+END_TEST
+
+static void play_sequences(const char *seed, const char *trusted)
+{
+    char command[400];
+    snprintf(command, sizeof command, "exec python3 " CLIENTS "sequences.py %d %d %s %s %d %s",
+             port, (int)gateway->pid, TOKEN, seed, SEQUENCES_PER_RUN, trusted);
+    struct program *client = program_start(NULL, (char *[]){"sh", "-c", command, NULL});
+    ck_assert_msg(program_end(client) == 0, "%.3000s", client->err);
+    program_free(client);
+}
+
+/* Without and with TLS. In the second half, requests wait for a suspended Redis. */
+START_TEST(random_sequences_leave_the_loop_asleep)
+{
+    struct cert cert = certificate("gateway");
+    unsigned seed = suite_seed("request sequences");
+    int runs = suite_scaled(4);
+    start("--tokens", tokens(), _i ? "--cert" : NULL, cert.cert, "--key", cert.key, NULL);
+    play_sequences("streams", _i ? cert.cert : "");
+    for (int run = 0; run < 2 * runs; run++) {
+        char text[16];
+        snprintf(text, sizeof text, "%u", seed + (unsigned)run);
+        if (run == runs)
+            server_stop(server);
+        play_sequences(text, _i ? cert.cert : "");
+    }
+    server_continue(server);
+    ends_well();
+}
+END_TEST
+
+/* Each of these events pauses the client's input until it is sent. */
+START_TEST(backlogged_websocket_is_still_read)
+{
+    enum { EVENTS = 20 };
+    static char large[400100];
+    snprintf(large, sizeof large, "{\"type\":\"a\",\"payload\":\"%0400000d\"}", 0);
+    start("--queue-bytes=64M", "--set=log.level=debug", NULL);
+    struct web *web = web_socket(port, "/ws", "");
+    setsockopt(web->fd, SOL_SOCKET, SO_RCVBUF, &(int){1 << 17}, sizeof(int));
+    web_say(web, "{\"type\":\"subscribe\",\"pattern\":\"a\"}");
+    web_expect(web, "{\"type\":\"subscribed\"...");
+    for (int i = 0; i < EVENTS; i++)
+        answers(ask(NULL, PUBLISH, large), "201", "");
+    ask_until(NULL, "/stats", "\"events_received\":20,");
+    web_say(web, "{\"type\":\"subscribe\",\"pattern\":\"second.pattern\"}");
+    for (int i = 0; i < EVENTS / 2; i++)
+        web_expect(web, "{\"type\":\"event\"...");
+    program_expect_err(gateway, "second.pattern");
+    web_free(web);
+    ends_well();
+}
+END_TEST
+
+START_TEST(idle_connections_make_room_for_new_ones)
+{
+    enum { FILES = 200 };
+    struct web *idle[FILES];
+    char command[400];
+    snprintf(command, sizeof command, "ulimit -n %d; exec %s --listen 127.0.0.1:0 --url unix://%s",
+             FILES, program_built("evbus-gateway"), server->socket);
+    gateway = program_start(NULL, (char *[]){"sh", "-c", command, NULL});
+    await_listening();
+    struct web *stream = web_get(port, "/events", "");
+    web_read(stream, ": live\n\n");
+    for (int i = 0; i < FILES; i++) {
+        idle[i] = web_get(port, "/health/live", "");
+        web_read(idle[i], "{\"live\":true}");
+    }
+    ck_assert(web_is_over(idle[0]));
+    answers(ask(NULL, PUBLISH, EVENT), "201", "");
+    web_read(stream, "\"type\":\"a\"");
+    expect_served_and_asleep();
+    for (int i = 0; i < FILES; i++)
+        web_free(idle[i]);
+    web_free(stream);
+    ends_well();
+    ck_assert_msg(!strstr(gateway->err, "accept"), "%.500s", gateway->err);
+}
+END_TEST
+
+/* The client that ignores its ping is closed after 45 seconds, and the others outlast it. */
+START_TEST(only_unresponsive_connections_time_out)
+{
+    static const char pong[] = "\x8a\x81\0\0\0\0?";
+    static const char again[] = "GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    start(NULL);
+    struct web *idle = web_get(port, "/health/live", "");
+    web_read(idle, "{\"live\":true}");
+    struct web *alive = web_socket(port, "/ws", ""), *silent = web_socket(port, "/ws", "");
+    nap_us(20000000);
+    web_read(alive, "\x89\x01?");
+    ck_assert_int_gt(send(alive->fd, pong, sizeof pong - 1, MSG_NOSIGNAL), 0);
+    ck_assert(web_is_over(silent));
+    web_say(alive, "{\"type\":\"ping\"}");
+    web_expect(alive, "{\"type\":\"pong\"...");
+    ck_assert_int_gt(send(idle->fd, again, sizeof again - 1, MSG_NOSIGNAL), 0);
+    web_read(idle, "{\"live\":true}");
+    web_free(idle);
+    web_free(alive);
+    web_free(silent);
+    ends_well();
+}
+END_TEST
+
+static bool presents(void *trusted)
+{
+    char url[64];
+    snprintf(url, sizeof url, "https://127.0.0.1:%d/health/live", port);
+    return !exit_status((char *[]){"curl", "-f", "--noproxy", "*", "--cacert", trusted, url, NULL});
+}
+
+START_TEST(sighup_reloads_a_valid_certificate)
+{
+    struct cert served = certificate("served"), renewed = certificate("renewed");
+    char old[160];
+    snprintf(old, sizeof old, "%s.old", served.cert);
+    start("--cert", served.cert, "--key", served.key, NULL);
+    ck_assert_int_eq(rename(served.cert, old), 0);
+    ck_assert_int_eq(rename(renewed.cert, served.cert), 0);
+    program_signal(gateway, SIGHUP);
+    program_expect_err(gateway, "keeping the current certificate");
+    ck_assert(presents(old));
+    ck_assert_int_eq(rename(renewed.key, served.key), 0);
+    program_signal(gateway, SIGHUP);
+    ck_assert(until(presents, served.cert, 30000));
+    ends_well();
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    if (skip_without_gateway())
+        return 0;
+    Suite *suite = suite_create("gateway_connections");
+    TCase *tcase = add(suite, "clients", clients_continue_after_each_error);
+    tcase_add_loop_test(tcase, clients_continue_after_each_error, 1, CLIENT_COUNT);
+    suite_set_timeout(tcase, 120);
+    tcase = add(suite, "sequences", random_sequences_leave_the_loop_asleep);
+    tcase_add_loop_test(tcase, random_sequences_leave_the_loop_asleep, 1, 2);
+    suite_set_timeout(tcase, 240);
+    add(suite, "backlog", backlogged_websocket_is_still_read);
+    add(suite, "idle", idle_connections_make_room_for_new_ones);
+    suite_realtime(add(suite, "timeouts", only_unresponsive_connections_time_out));
+    add(suite, "certificate", sighup_reloads_a_valid_certificate);
+    return suite_run(suite, argc, argv);
+}
