@@ -9,7 +9,7 @@ shared: lib $(B)/shared/evbus $(B)/man.ok
 
 $(B)/shared/evbus: $(TOOL_OBJ)
 $(B)/shared/evbus-gateway: $(GATEWAY_OBJ) $(DASHBOARD_OBJ) $(SHARED_TOOL_OBJ) $(B)/lib/base/plain_text.o
-$(B)/shared/evbus-gateway: MORE_LIBS = $(WEB_LIBS)
+$(B)/shared/evbus-gateway: MORE_LIBS = $(WEB_LIBS) $(shell $(PKG_CONFIG) --libs openssl)
 $(B)/shared/evbus $(B)/shared/evbus-gateway: $(B)/$(SO_LINK) $(B)/lib/base/secret.o
 	@mkdir -p $(@D)
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $(filter %.o,$^) -L$(B) -levbus \

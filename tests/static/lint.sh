@@ -75,9 +75,13 @@ name_themselves() {
         print FILENAME " calls itself " $2; wrong = 1 } END { exit wrong }' "$@"
 }
 
+# One at a time, for each is a program.
 go_vet() {
+    local file
     [ -z "$(gofmt -l "$@")" ] || { gofmt -d "$@" && return 1; }
-    GO111MODULE=off GOFLAGS='' GOPATH="/usr/share/gocode:$(go env GOPATH)" go vet "$@"
+    for file; do
+        GO111MODULE=off GOFLAGS='' GOPATH="/usr/share/gocode:$(go env GOPATH)" go vet "$file" || return
+    done
 }
 
 git cat-file -e "$RELEASED^{commit}" 2>/dev/null || {
