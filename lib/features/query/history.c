@@ -493,6 +493,7 @@ static int choose_sources(struct evb_history *history)
         return evb_fail(EVBUS_ENOTSUP, "%s%s%s", no_ring, *no_ring && *no_redis ? "; " : "",
                         no_redis);
     history->found.by_position = history->query.order == EVB_QUERY_BY_POSITION && !no_redis;
+    history->found.is_slice = history->query.after.kind != EVB_MOMENT_NOW;
     history->in_ring = !no_ring && !history->found.by_position;
     history->asks_both = history->in_ring && !no_redis;
     history->op.needs_redis = !no_redis;

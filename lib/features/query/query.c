@@ -52,6 +52,19 @@ static int bound_read(const char *name, const char *text, struct evb_moment *bou
     return 0;
 }
 
+static int after_read(struct evb_query *query, const char *text)
+{
+    int rc = evb_moment_read("history query after", text, &query->after);
+    if (rc != 0)
+        return rc;
+    if (query->after.kind != EVB_MOMENT_ALL && query->after.kind != EVB_MOMENT_TIME)
+        return evb_fail(EVBUS_EINVAL, "history query after=%s: write a timestamp, or all", text);
+    if (!query->dead)
+        return evb_fail(EVBUS_EINVAL, "history query after: it applies only to dead letters: add "
+                                      "dead=yes, or use since");
+    return 0;
+}
+
 /* Redis alone knows which letters are settled, and what waits. */
 static int check_place(struct evb_query *query)
 {
@@ -80,14 +93,17 @@ static int check_place(struct evb_query *query)
 
 int evb_query_read(struct evb_query *query, const struct evbus *bus, const char *text)
 {
-    char *since = NULL, *until = NULL;
-    *query = (struct evb_query){
-        .limit = LIMIT, .since.kind = EVB_MOMENT_ALL, .until.kind = EVB_MOMENT_NOW};
+    char *since = NULL, *until = NULL, *after = NULL;
+    *query = (struct evb_query){.limit = LIMIT,
+                                .since.kind = EVB_MOMENT_ALL,
+                                .until.kind = EVB_MOMENT_NOW,
+                                .after.kind = EVB_MOMENT_NOW};
     const struct evb_option table[] = {
         {"type", EVB_VALUE_TEXT, NULL, 1, 4096, &query->pattern},
         {"limit", EVB_VALUE_INT, NULL, 1, LIMIT_MAX, &query->limit},
         {"since", EVB_VALUE_TEXT, NULL, 1, 64, &since},
         {"until", EVB_VALUE_TEXT, NULL, 1, 64, &until},
+        {"after", EVB_VALUE_TEXT, NULL, 1, 64, &after},
         {"correlation", EVB_VALUE_TEXT, NULL, 1, EVB_TEXT_MAX, &query->correlation},
         {"id", EVB_VALUE_TEXT, NULL, 1, EVB_TEXT_MAX, &query->id},
         {"dead", EVB_VALUE_BOOL, NULL, 0, 0, &query->dead},
@@ -104,10 +120,13 @@ int evb_query_read(struct evb_query *query, const struct evbus *bus, const char 
         rc = bound_read("since", since, &query->since, &query->since_age);
     if (rc == 0 && until)
         rc = bound_read("until", until, &query->until, &query->until_age);
+    if (rc == 0 && after)
+        rc = after_read(query, after);
     if (rc == 0)
         rc = check_place(query);
     evb_free(since);
     evb_free(until);
+    evb_free(after);
     if (rc != 0)
         evb_query_fini(query);
     return rc;
@@ -127,6 +146,11 @@ static int compare(int64_t a_ms, uint64_t a_n, int64_t b_ms, uint64_t b_n)
     return a_ms != b_ms ? (a_ms > b_ms) - (a_ms < b_ms) : (a_n > b_n) - (a_n < b_n);
 }
 
+static int64_t time_ms(const evbus_event *event)
+{
+    return event->time_us / 1000 - (event->time_us % 1000 < 0);
+}
+
 /* Below 0: the event is older than the bound; above: newer. Ages are those of positions, not of
  * whoever published it. */
 static int beside(const struct evb_query *query, const evbus_event *event,
@@ -140,8 +164,7 @@ static int beside(const struct evb_query *query, const evbus_event *event,
         return compare((int64_t)own.ms, own.n, bound->ms, bound->n);
     if (at && (bound == &query->since ? query->since_age : query->until_age))
         return compare(at->ms + query->ahead_ms, 0, bound->ms, 0);
-    int64_t us = event->time_us, ms = us / 1000 - (us % 1000 < 0);
-    return compare(ms, 0, bound->ms, 0);
+    return compare(time_ms(event), 0, bound->ms, 0);
 }
 
 /* The longest part of `text` that no JSON writer escapes. */
@@ -210,6 +233,8 @@ bool evb_query_wants(const struct evb_query *query, const evbus_event *event,
         return false;
     if (query->until.kind != EVB_MOMENT_NOW && beside(query, event, at, &query->until) > 0)
         return false;
+    if (query->after.kind == EVB_MOMENT_TIME && time_ms(event) <= query->after.ms)
+        return false;
     if (!evb_query_wants_type(query, event->type.ptr, event->type.length))
         return false;
     return has_names(query, event);
@@ -255,6 +280,40 @@ static void cut(struct evb_found *found, size_t limit)
         found->oldest_us = found->items[found->count - 1].event->time_us;
 }
 
+/* Keeps the oldest events until they reach `limit` or the size of a result. It keeps the rest of
+ * that millisecond too, because the next slice begins after it. */
+static void cut_slice(struct evb_found *found, size_t limit)
+{
+    size_t newer = found->count;
+    if (found->count == 0)
+        return;
+    qsort(found->items, found->count, sizeof *found->items, newest_first);
+    for (found->bytes = 0; newer > 0; newer--) {
+        const evbus_event *event = found->items[newer - 1].event;
+        if (found->has_end && time_ms(event) > found->end_ms)
+            break;
+        found->bytes += event->size;
+        if (found->count - newer + 1 >= limit || found->bytes >= EVB_FOUND_BYTES) {
+            found->has_end = true;
+            found->end_ms = time_ms(event);
+        }
+    }
+    for (size_t i = 0; i < newer; i++)
+        evbus_event_unref(found->items[i].event);
+    found->count -= newer;
+    memmove(found->items, found->items + newer, found->count * sizeof *found->items);
+}
+
+static int shrink_slice(struct evb_found *found, size_t limit)
+{
+    cut_slice(found, limit);
+    if (found->count == 1 || found->bytes <= 2 * (int64_t)EVB_FOUND_BYTES)
+        return 0;
+    return evb_fail(EVBUS_ETOOBIG,
+                    "the dead letters of one millisecond hold more than %d MiB: select them by id",
+                    EVB_FOUND_BYTES >> 20);
+}
+
 /* Twice the memory while it collects, so that the oldest are looked for now and then only. */
 int evb_found_add(struct evb_found *found, evbus_event *event, int64_t limit)
 {
@@ -270,6 +329,8 @@ int evb_found_add(struct evb_found *found, evbus_event *event, int64_t limit)
     found->items[found->count++] = (struct evb_found_item){event, at, found->number++};
     found->bytes += event->size;
     bool heavy = found->bytes > 2 * (int64_t)EVB_FOUND_BYTES;
+    if (found->is_slice)
+        return heavy ? shrink_slice(found, most) : 0;
     if (heavy || found->count - found->first >= most + most / 2 + SPARE)
         cut(found, most);
     if (!heavy || found->bytes <= EVB_FOUND_BYTES)
@@ -289,6 +350,8 @@ void evb_found_next(struct evb_found *found)
 bool evb_found_has(struct evb_found *found, int64_t limit, int64_t time_us)
 {
     size_t most = (size_t)limit, count = found->count - found->first;
+    if (found->is_slice) /* the oldest come last */
+        return false;
     if (found->by_position) /* a source returns them in this order */
         return count >= most;
     if (count >= most && (!found->full || count > most + most / 8))
@@ -334,6 +397,10 @@ static void move(struct evb_found *found, evbus_list *list, int64_t limit, struc
 
 evbus_list *evb_found_list(struct evb_found *found, int64_t limit, bool merge)
 {
+    if (found->is_slice) {
+        cut_slice(found, (size_t)limit);
+        limit = (int64_t)found->count;
+    }
     size_t count = found->count < (size_t)limit ? found->count : (size_t)limit;
     evbus_list *list = evb_alloc(sizeof *list + count * sizeof list->events[0]);
     bool failed = !list;

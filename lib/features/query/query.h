@@ -26,6 +26,7 @@ struct evb_query {
     int64_t waiting;             /* events that are published later, instead of past ones */
     struct evb_moment since;     /* ALL, TIME or POSITION */
     struct evb_moment until;     /* TIME or POSITION; NOW: no bound */
+    struct evb_moment after;     /* ALL or TIME: a slice of the oldest events; NOW: not a slice */
     bool since_age, until_age;   /* they were given as ages */
     int64_t ahead_ms;            /* this machine's clock before the one that positions are of */
 };
@@ -61,6 +62,9 @@ struct evb_found {                /* zeroed: nothing */
     int64_t bytes;     /* of memory that the events hold */
     bool full;         /* this source has brought enough for the whole answer, */
     int64_t oldest_us; /* ... all of this time or newer */
+    bool is_slice;     /* the oldest events of all sources are kept, in whole milliseconds */
+    bool has_end;      /* the slice is full, and takes nothing after end_ms */
+    int64_t end_ms;
 };
 
 /* Takes the event's reference, whatever it answers: 0, EVBUS_ENOMEM, or EVBUS_ETOOBIG: the newest
