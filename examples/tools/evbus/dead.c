@@ -11,7 +11,7 @@
 #include <string.h>
 
 enum { FLAG_TYPE = CLI_OWN, FLAG_GROUP, FLAG_SINCE, FLAG_LIMIT, FLAG_ALL };
-enum { TYPE_ROOM = 256 };
+enum { TYPE_ROOM = 256, TIME_ROOM = 40 };
 
 struct dead {
     const char *type, *group, *since, *limit;
@@ -48,17 +48,23 @@ static int take(void *state, int letter, char *value)
 
 /* ---- finding ---- */
 
-/* `id` NULL: all that the flags choose. NULL: an error, for cli_fail(). */
-static evbus_list *find(const struct dead *dead, const char *id, const char *limit)
+/* Adds the filters to `start`. `id` NULL: all that they select. NULL: an error, for cli_fail(). */
+static evbus_list *query_letters(const struct dead *dead, const char *start, const char *id,
+                                 const char *limit)
 {
-    const char *most = dead->limit ? dead->limit : limit;
-    char *query = search_query("dead=yes", (const char *const[]){"id", id, "type", dead->type,
-                                                                 "group", dead->group, "since",
-                                                                 dead->since, "limit", most, NULL});
+    char *query = search_query(start, (const char *const[]){"id", id, "type", dead->type, "group",
+                                                            dead->group, "since", dead->since,
+                                                            "limit", limit, NULL});
     const struct search search = {dead->cli, dead->bus, (int)dead->wait_ms};
     evbus_list *list = search_history(&search, query, "reading dead letters");
     free(query);
     return list;
+}
+
+/* The newest `limit` letters, unless --limit gives another number. */
+static evbus_list *find(const struct dead *dead, const char *id, const char *limit)
+{
+    return query_letters(dead, "dead=yes", id, dead->limit ? dead->limit : limit);
 }
 
 static const char *note_of(const evbus_event *letter, const char *name)
@@ -233,29 +239,63 @@ static void settle(const struct cli *cli, const struct dead *dead, const evbus_e
     print_result(cli, letter, !rc ? "settled before" : tally->back ? "retried" : "dropped");
 }
 
+/* Oldest first. False: the command must stop. */
+static bool settle_list(const struct dead *dead, const evbus_list *list, struct tally *tally)
+{
+    bool continues = true;
+    progress_begin(dead->cli, PROGRESS_ROWS, tally->back ? "retrying" : "dropping", 0);
+    for (int i = evbus_list_count(list) - 1; continues && i >= 0; i--) {
+        if (!signals_pause(-1, 0)) {
+            cli_error(
+                "the output was closed or has failed: stopped with at least %d dead letter%s left",
+                i + 1, i == 0 ? "" : "s");
+            tally->status = CLI_ERROR;
+            continues = false;
+            break;
+        }
+        settle(dead->cli, dead, evbus_list_at(list, i), tally);
+        progress_set(tally->done + tally->before + tally->failed);
+        /* the others would wait as long */
+        continues = tally->status != CLI_DEGRADED && tally->status != CLI_TIMEOUT;
+    }
+    progress_end();
+    return continues;
+}
+
+/* Ends with the slice that has `newest`, because retried events can become new dead letters. */
+static void settle_slices(const struct dead *dead, const evbus_event *newest, struct tally *tally)
+{
+    struct dead rest = *dead;
+    char start[3 * TIME_ROOM] = "dead=yes after=all";
+    for (bool continues = true; continues;) {
+        evbus_list *slice = query_letters(&rest, start, NULL, "100000");
+        if (!slice) {
+            tally->status = cli_fail();
+            return;
+        }
+        const evbus_event *last = evbus_list_at(slice, 0);
+        continues = last && settle_list(dead, slice, tally) &&
+                    evbus_event_time_us(last) < evbus_event_time_us(newest);
+        if (continues)
+            snprintf(start, sizeof start, "dead=yes after=%s until=%s", evbus_event_timestamp(last),
+                     evbus_event_timestamp(newest));
+        rest.since = NULL; /* an age would move past letters while the command runs */
+        evbus_list_free(slice);
+    }
+}
+
 static void settle_all(const struct cli *cli, const struct dead *dead, struct tally *tally)
 {
-    evbus_list *list = find(dead, NULL, "100000");
-    if (!list) {
+    evbus_list *newest = find(dead, NULL, "1");
+    if (!newest) {
         tally->status = cli_fail();
         return;
     }
-    int count = evbus_list_count(list);
-    progress_begin(cli, PROGRESS_ROWS, tally->back ? "retrying" : "dropping", count);
-    for (int i = count - 1; i >= 0; i--) {
-        if (!signals_pause(-1, 0)) {
-            cli_error("the output was closed or has failed: stopped with %d dead letter%s left",
-                      i + 1, i == 0 ? "" : "s");
-            tally->status = CLI_ERROR;
-            break;
-        }
-        settle(cli, dead, evbus_list_at(list, i), tally);
-        progress_set(count - i);
-        if (tally->status == CLI_DEGRADED || tally->status == CLI_TIMEOUT)
-            break; /* the others would wait as long */
-    }
-    progress_end();
-    evbus_list_free(list);
+    if (dead->limit)
+        settle_list(dead, newest, tally);
+    else if (evbus_list_count(newest) > 0)
+        settle_slices(dead, evbus_list_at(newest, 0), tally);
+    evbus_list_free(newest);
     cli_note(cli, "%d %s, %d already retried or dropped, %d failed", tally->done,
              tally->back ? "retried" : "dropped", tally->before, tally->failed);
 }

@@ -183,7 +183,7 @@ void action_remove_job(struct request *request)
     change_job(request, evbus_job_remove_async);
 }
 
-/* ---- dead letters: a query, then one command for each letter, oldest first ---- */
+/* ---- dead letters: a query for each slice, and a command for each letter, oldest first ---- */
 
 typedef int (*letter_action)(evbus *bus, const evbus_event *letter, evbus_done_fn fn, void *user);
 
@@ -191,9 +191,11 @@ struct batch {
     struct job link; /* its owner is the request, or NULL once that has ended */
     letter_action action;
     json_t *body;               /* owned */
-    struct selection selection; /* points into the body */
-    evbus_list *letters;        /* owned */
-    int left;                   /* letters that have not been examined */
+    struct selection selection; /* points into the body and `newest` */
+    evbus_event *newest; /* ref: the last letter to settle, because retried events can fail again */
+    evbus_list *letters; /* owned: the current slice */
+    int left;            /* its letters that have not been examined */
+    bool has_next_slice;
     int64_t end_ms;
     int in_flight, done, failed;
     int error; /* the first one */
@@ -211,6 +213,7 @@ static void batch_fail(struct batch *batch, int error, const char *reason)
 static void batch_end(struct batch *batch)
 {
     struct request *request = batch->link.owner;
+    bool has_more = batch->left > 0 || batch->has_next_slice;
     fleet_invalidate();
     if (request)
         request->job = NULL;
@@ -219,14 +222,49 @@ static void batch_end(struct batch *batch)
     else if (request)
         request_answer_json_take(request, 200,
                                  json_pack("{s:i, s:i, s:b, s:o*}", "count", batch->done, "failed",
-                                           batch->failed, "more", batch->left > 0, "error",
+                                           batch->failed, "more", has_more, "error",
                                            batch->failed ? json_string(batch->reason) : NULL));
     evbus_list_free(batch->letters);
+    evbus_event_unref(batch->newest);
     json_decref(batch->body);
     free(batch);
 }
 
 static void on_letter(struct job *job);
+static void on_slice(struct job *job);
+
+/* Nothing more starts once the request has ended. */
+static bool is_wanted(const struct batch *batch)
+{
+    const struct request *request = batch->link.owner;
+    return request && !request->gateway->ending;
+}
+
+/* Ends the batch if the query cannot start. */
+static void batch_query(struct batch *batch, const char *start, void (*done)(struct job *job))
+{
+    struct request *request = batch->link.owner;
+    char *query = selection_query(&batch->selection, start);
+    request_wait_for_search(request, &batch->link);
+    if (!query)
+        evbus_set_error(EVBUS_ENOMEM, "out of memory");
+    if (!query || !gateway_ask_history(request->gateway, query, batch, done)) {
+        batch_fail(batch, evbus_last_code(), evbus_last_error());
+        batch_end(batch);
+    }
+    free(query);
+}
+
+static void query_next_slice(struct batch *batch)
+{
+    char start[100];
+    snprintf(start, sizeof start, "dead=yes limit=100000 after=%s",
+             evbus_event_timestamp(evbus_list_at(batch->letters, 0)));
+    evbus_list_free(batch->letters);
+    batch->letters = NULL;
+    batch->selection.until = evbus_event_timestamp(batch->newest);
+    batch_query(batch, start, on_slice);
+}
 
 /* A query by id also finds the letters of the event with that id, in every group. */
 static bool is_selected(const struct batch *batch, const struct request *request,
@@ -237,12 +275,16 @@ static bool is_selected(const struct batch *batch, const struct request *request
            selection_has_letter(&batch->selection, &request->pass.access, letter);
 }
 
-/* Starts nothing more once the request has ended. */
+/* A request that has settled nothing goes on, or each repetition would end at the same letter. */
+static bool has_time(const struct batch *batch)
+{
+    return is_wanted(batch) && (now_ms() < batch->end_ms || batch->done + batch->failed == 0);
+}
+
 static void batch_continue(struct batch *batch)
 {
     struct request *request = batch->link.owner;
-    while (request && batch->left > 0 && now_ms() < batch->end_ms && !request->gateway->ending &&
-           batch->in_flight < LETTERS_IN_FLIGHT) {
+    while (batch->left > 0 && has_time(batch) && batch->in_flight < LETTERS_IN_FLIGHT) {
         const evbus_event *letter = evbus_list_at(batch->letters, --batch->left);
         if (!is_selected(batch, request, letter))
             continue;
@@ -254,7 +296,11 @@ static void batch_continue(struct batch *batch)
         else
             batch_fail(batch, evbus_last_code(), evbus_last_error());
     }
-    if (batch->in_flight == 0)
+    if (batch->in_flight > 0)
+        return;
+    if (batch->has_next_slice && has_time(batch))
+        query_next_slice(batch);
+    else
         batch_end(batch);
 }
 
@@ -270,25 +316,56 @@ static void on_letter(struct job *job)
     batch_continue(batch);
 }
 
-static void on_letters(struct job *job)
+/* Frees the query's job, and returns its letters. NULL: the batch has ended. */
+static evbus_list *take_letters(struct batch *batch, struct job *job)
+{
+    evbus_list *letters = NULL;
+    if (job->error) {
+        batch_fail(batch, job->error, job->reason);
+    } else if (evbus_list_count(job->list) == 0) {
+        batch->has_next_slice = false;
+    } else if (is_wanted(batch)) {
+        letters = job->list;
+        job->list = NULL;
+    }
+    job_free(job);
+    if (!letters)
+        batch_end(batch);
+    return letters;
+}
+
+static void on_slice(struct job *job)
 {
     struct batch *batch = job->owner;
-    if (job->error)
-        batch_fail(batch, job->error, job->reason);
-    else
-        batch->left = evbus_list_count(job->list);
-    batch->end_ms = now_ms() + BATCH_MS;
-    batch->letters = job->list;
-    job->list = NULL;
-    job_free(job);
+    evbus_list *letters = take_letters(batch, job);
+    if (!letters)
+        return;
+    batch->letters = letters;
+    batch->left = evbus_list_count(letters);
+    batch->has_next_slice =
+        evbus_event_time_us(evbus_list_at(letters, 0)) < evbus_event_time_us(batch->newest);
+    if (batch->done == 0)
+        batch->end_ms = now_ms() + BATCH_MS;
+    request_wait(batch->link.owner, &batch->link);
     batch_continue(batch);
+}
+
+static void on_newest(struct job *job)
+{
+    struct batch *batch = job->owner;
+    evbus_list *letters = take_letters(batch, job);
+    if (!letters)
+        return;
+    batch->newest = evbus_event_ref(evbus_list_at(letters, 0));
+    evbus_list_free(letters);
+    batch_query(batch, "dead=yes limit=100000 after=all", on_slice);
 }
 
 /* False: refused. */
 static bool read_selection(struct request *request, const json_t *body, struct selection *selection)
 {
     *selection = (struct selection){text_at(body, "type"), text_at(body, "group"),
-                                    text_at(body, "id"), text_at(body, "until"), "100000"};
+                                    text_at(body, "id"), text_at(body, "until"), NULL};
     if (selection->id || (selection->type && selection->group))
         return !selection->type || require_type(request, selection->type);
     request_refuse(request, 400, "the body needs \"id\", or \"type\" and \"group\"");
@@ -304,21 +381,18 @@ static void run_on_letters(struct request *request, letter_action action)
         json_decref(body);
         return;
     }
-    char *query = selection_query(&selection, "dead=yes");
-    struct batch *batch = query ? calloc(1, sizeof *batch) : NULL;
-    if (batch) {
-        *batch = (struct batch){
-            .link.owner = request, .action = action, .body = body, .selection = selection};
-        request_wait(request, &batch->link);
-    } else {
+    struct batch *batch = malloc(sizeof *batch);
+    if (!batch) {
         request_refuse(request, 503, "out of memory");
         json_decref(body);
+        return;
     }
-    if (batch && !gateway_ask_history(request->gateway, query, batch, on_letters)) {
-        batch_fail(batch, evbus_last_code(), evbus_last_error());
-        batch_end(batch);
-    }
-    free(query);
+    *batch = (struct batch){.link.owner = request,
+                            .action = action,
+                            .body = body,
+                            .selection = selection,
+                            .has_next_slice = true};
+    batch_query(batch, "dead=yes limit=1", on_newest);
 }
 
 void action_retry(struct request *request)

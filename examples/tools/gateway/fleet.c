@@ -109,7 +109,8 @@ static bool read_parameters(struct request *request, struct parameters *all)
         .until = request_parameter(request, "until", all->until, TEXT_ROOM),
         .limit = all->limit_text,
     };
-    bool is_filtered = all->selection.group || !access_covers(&request->pass.access, ">");
+    const char *types = all->selection.type ? all->selection.type : ">";
+    bool is_filtered = all->selection.group || !access_covers(&request->pass.access, types);
     all->searched = is_filtered ? LIMIT_MAX : (int)all->limit;
     snprintf(all->limit_text, sizeof all->limit_text, "%d", all->searched + 1);
     return true;

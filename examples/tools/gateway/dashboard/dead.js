@@ -1,20 +1,21 @@
 // dead.js - the summaries above the list of dead letters: by group, with actions on a whole group, and by reason.
 import { fleet, groupText } from './fleet.js';
-import { Refusal } from './gateway.js';
-import { get, MOST } from './search.js';
+import { Refusal, UNLIMITED } from './gateway.js';
+import { get } from './search.js';
 import { count, make, plural, shorten, time } from './text.js';
 import { act, button, confirm, groupBy, link, numeric, patch, post, report, soft, sum, table } from './view.js';
 
 const past = { retry: 'Retried', drop: 'Dropped' };
+const NEWEST = 20; // so many letters of the largest default size fit into one query
 
 // `until` leaves out letters that are newer than the confirmation, such as retried events that fail again.
 async function settleAll(verb, { type, group, dead }) {
     const text = groupText({ type, group });
-    const { events } = await get('dead', { type, group, limit: MOST });
+    const { events } = await get('dead', { type, limit: NEWEST });
     const until = events.map((letter) => letter.time).sort((a, b) => Date.parse(a) - Date.parse(b)).at(-1);
     if (!until)
         return `No dead letters found for ${text}.`;
-    const all = plural(Math.max(dead, events.length), 'dead letter');
+    const all = plural(dead, 'dead letter');
     const [title, effect] = verb === 'drop' ? ['Drop', 'permanently discarded'] : ['Retry', 'redelivered to the group'];
     if (!await confirm(`${title} ${all} of ${text}?`,
         `All its events that failed until ${time(until)} are ${effect}, whatever the filter shows.`, `${title} all`))
@@ -23,13 +24,13 @@ async function settleAll(verb, { type, group, dead }) {
     let answer;
     do {
         report(`${past[verb]} ${count(done)} of ${all} …`);
-        answer = await post(`dead/${verb}`, { type, group, until });
+        answer = await post(`dead/${verb}`, { type, group, until }, UNLIMITED);
         done += answer.count;
     } while (answer.more && answer.count > 0);
     const outcome = `${past[verb]} ${plural(done, 'dead letter')} of ${text}.`;
     if (answer.failed)
         throw new Refusal(200, `${plural(answer.failed, 'dead letter')} (${answer.error}). ${outcome}`);
-    return outcome;
+    return answer.more ? `${outcome} More are left: repeat the action.` : outcome;
 }
 
 export function showDeadGroups(selected) {

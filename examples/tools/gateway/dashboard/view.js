@@ -256,7 +256,7 @@ export function confirm(title, detail, verb) {
         dialog.addEventListener('close', () => resolve(dialog.returnValue === 'yes'), { once: true }));
 }
 
-export const post = (path, body) => ask(`fleet/${path}`, { method: 'POST', body: JSON.stringify(body) });
+export const post = (path, body, options = {}) => ask(`fleet/${path}`, { ...options, method: 'POST', body: JSON.stringify(body) });
 
 export function report(text, isBad = false) {
     byId('outcome').className = isBad ? 'note bad' : 'note';
