@@ -3,7 +3,6 @@
 #include "cli.h"
 #include "portable.h"
 #include "progress.h"
-#include <errno.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,17 +11,22 @@
 #include <unistd.h>
 
 enum { FLAG_EVENTS = CLI_OWN, FLAG_SIZE, FLAG_RATE, DATA_MOST = 1 << 20, EVENTS_MOST = 10000000 };
+/* Events in flight wait in Redis's buffers. The history is larger, so that it can recover them. */
+enum { AHEAD_EVENTS = 4000, AHEAD_BYTES = 3 << 20, ENVELOPE_BYTES = 300 };
+#define HISTORY_BYTES "4MiB"
 
 static const struct cli_flag flags[] = {
     {FLAG_EVENTS, "events", "N", "number of events (default 100000)", NULL},
     {FLAG_SIZE, "size", "BYTES", "size of each event's data (default 128)", NULL},
     {FLAG_RATE, "rate", "N", "events per second (default: unlimited)", NULL},
+    {'W', "timeout", "TIME", "give up if no event arrives for this long (default 30s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
 struct bench {
-    int64_t events, size, rate;
-    char type[40]; /* of its own: nobody else gets the events */
+    int64_t events, size, rate, wait_ms;
+    int64_t seen, seen_ms; /* `came` at the last sign of progress, and its time */
+    char type[40];         /* of its own: nobody else gets the events */
     char *data;
     int64_t *took_us; /* from publishing to the handler */
     atomic_llong came;
@@ -36,6 +40,8 @@ struct bench {
 static int take(void *state, int letter, char *value)
 {
     struct bench *bench = state;
+    if (letter == 'W')
+        return cli_duration(value, 1, INT32_MAX, &bench->wait_ms);
     int64_t number = cli_number(value);
     int64_t most = letter == FLAG_SIZE ? DATA_MOST : EVENTS_MOST;
     if (number < 1 || number > most) {
@@ -73,16 +79,35 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
-static bool wait_for_all(struct bench *bench)
+/* Whether fewer than `expected` events have arrived, and none within the timeout. */
+static bool is_stalled(struct bench *bench, int64_t expected)
 {
-    enum { REST_MS = 30000 };
-    int64_t until_ms = cli_now_ms() + REST_MS;
+    int64_t came = atomic_load(&bench->came), now_ms = cli_now_ms();
+    if (came != bench->seen || came >= expected) {
+        bench->seen = came;
+        bench->seen_ms = now_ms;
+    }
+    return now_ms - bench->seen_ms >= bench->wait_ms;
+}
+
+static int give_up(struct bench *bench)
+{
+    char why[512];
+    cli_why_away(bench->from, why, sizeof why);
+    cli_error("only %lld of %lld events were received, and none for %g s (%s): run 'evbus doctor'",
+              (long long)bench->seen, (long long)bench->events, (double)bench->wait_ms / 1000, why);
+    return CLI_TIMEOUT;
+}
+
+static int wait_for_all(struct bench *bench)
+{
+    enum { CHECK_MS = 100 };
     pthread_mutex_lock(&bench->lock);
-    while (!bench->done && portable_cond_wait(&bench->changed, &bench->lock, until_ms) != ETIMEDOUT)
-        continue;
+    while (!bench->done && !is_stalled(bench, bench->events))
+        portable_cond_wait(&bench->changed, &bench->lock, cli_now_ms() + CHECK_MS);
     bool done = bench->done;
     pthread_mutex_unlock(&bench->lock);
-    return done;
+    return done ? CLI_OK : give_up(bench);
 }
 
 static void stamp(struct bench *bench)
@@ -95,17 +120,23 @@ static void stamp(struct bench *bench)
 /* So many are under way at most that no queue overflows. */
 static int publish_all(struct bench *bench)
 {
-    enum { AHEAD = 4000 };
-    int64_t begun_us = now_us();
+    int64_t begun_us = now_us(), ahead = AHEAD_BYTES / (bench->size + ENVELOPE_BYTES);
+    if (ahead > AHEAD_EVENTS)
+        ahead = AHEAD_EVENTS;
+    bench->seen_ms = cli_now_ms();
     for (int64_t i = 0; i < bench->events;) {
         int64_t due_us = bench->rate ? begun_us + i * 1000000 / bench->rate : 0;
-        if (i - atomic_load(&bench->came) >= AHEAD || now_us() < due_us) {
+        if (i - atomic_load(&bench->came) >= ahead || now_us() < due_us) {
+            if (is_stalled(bench, i))
+                return give_up(bench);
             usleep(bench->rate ? 50 : 200);
             continue;
         }
         stamp(bench);
         int rc = evbus_publish(bench->from, bench->type, bench->data);
         if (rc == EVBUS_EFULL) {
+            if (is_stalled(bench, i + 1))
+                return give_up(bench);
             usleep(200);
             continue;
         }
@@ -159,6 +190,7 @@ static int isolate(struct cli *cli)
     snprintf(channels, sizeof channels, "%sevents:", keys);
     if (evbus_config_set(cli->config, "key.prefix", keys) == 0 &&
         evbus_config_set(cli->config, "channel.prefix", channels) == 0 &&
+        evbus_config_set(cli->config, "history.max.bytes", HISTORY_BYTES) == 0 &&
         evbus_config_set(cli->config, "history.ttl", "10m") == 0)
         return CLI_OK;
     cli_error("%s", evbus_last_error());
@@ -199,7 +231,7 @@ static int prepare(struct cli *cli, struct bench *bench)
 
 static int run(struct cli *cli, int argc, char **argv)
 {
-    struct bench bench = {.events = 100000, .size = 128};
+    struct bench bench = {.events = 100000, .size = 128, .wait_ms = 30000};
     if (cli_parse(cli, &cli_bench, argc, argv, take, &bench) != 0)
         return cli->status;
     if (cli->count > 0)
@@ -214,12 +246,8 @@ static int run(struct cli *cli, int argc, char **argv)
     int64_t begun_us = now_us();
     if (status == CLI_OK)
         status = publish_all(&bench);
-    if (status == CLI_OK && !wait_for_all(&bench)) {
-        cli_error(
-            "only %lld of %lld events were received: check the connection with 'evbus doctor'",
-            (long long)atomic_load(&bench.came), (long long)bench.events);
-        status = CLI_TIMEOUT;
-    }
+    if (status == CLI_OK)
+        status = wait_for_all(&bench);
     int64_t spent_us = now_us() - begun_us;
     progress_end();
     if (status == CLI_OK)
@@ -239,7 +267,7 @@ const struct cli_command cli_bench = {
     .words = "[FLAG]...",
     .summary = "Measure throughput and latency through Redis",
     .notes = "The benchmark has its own channels and history, so services do not see its\n"
-             "events. That history uses memory in Redis for 12 hours, up to history.max.bytes.\n"
+             "events. That history uses about " HISTORY_BYTES " in Redis, for 12 hours.\n"
              "To measure without a history, add -X history.enabled=no.\n",
     .flags = flags,
     .run = run,
