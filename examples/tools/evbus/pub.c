@@ -5,6 +5,7 @@
 #include "cli.h"
 #include "envelopes.h"
 #include "input.h"
+#include "lost_lines.h"
 #include "portable.h"
 #include "print.h"
 #include "progress.h"
@@ -48,6 +49,7 @@ struct pub {
 
     int64_t published; /* main thread only */
     int status;
+    int64_t line, published_line; /* with -l: the current line, and that of the last event */
 
     pthread_mutex_t lock;
     pthread_cond_t changed;
@@ -56,6 +58,13 @@ struct pub {
     int lost_outcome, lost_error; /* under lock: of the first event that was lost */
     char lost_message[512];
     int64_t receivers; /* under lock */
+
+    struct lost_lines lost_lines; /* loop only, until the bus is freed */
+};
+
+struct line_report {
+    struct pub *pub;
+    int64_t line;
 };
 
 static const struct cli_flag flags[] = {
@@ -150,6 +159,16 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
     }
     pthread_cond_signal(&pub->changed);
     pthread_mutex_unlock(&pub->lock);
+}
+
+/* On the loop. */
+static void on_line_report(evbus_event *event, int outcome, int error, int64_t receivers,
+                           void *user)
+{
+    struct line_report *report = user;
+    lost_lines_report(&report->pub->lost_lines, report->line, outcome);
+    on_report(event, outcome, error, receivers, report->pub);
+    free(report);
 }
 
 /* On the loop. It takes the place of a follow-up's report. */
@@ -311,11 +330,27 @@ static int wait_for_room(struct pub *pub, int64_t limit)
     return wait_below(pub, limit);
 }
 
+static int submit_with_report(struct pub *pub, evbus_event *event)
+{
+    if (!pub->lines)
+        return evbus_publish_report(pub->bus, event, pub->publish_flags, on_report, pub);
+    struct line_report *report = malloc(sizeof *report);
+    if (!report) {
+        evbus_set_error(EVBUS_ENOMEM, "out of memory");
+        return EVBUS_ENOMEM;
+    }
+    *report = (struct line_report){pub, pub->line};
+    int rc = evbus_publish_report(pub->bus, event, pub->publish_flags, on_line_report, report);
+    if (rc < 0)
+        free(report);
+    return rc;
+}
+
 /* Backlog limits apply to all events with a report, so a flush confirms a follow-up instead. */
 static int submit(struct pub *pub, evbus_event *event)
 {
     if (!(pub->publish_flags & EVBUS_FOLLOW_UP))
-        return evbus_publish_report(pub->bus, event, pub->publish_flags, on_report, pub);
+        return submit_with_report(pub, event);
     int rc = evbus_publish_event(pub->bus, event, pub->publish_flags);
     return rc < 0 ? rc : evbus_flush_async(pub->bus, on_flushed, pub);
 }
@@ -368,8 +403,10 @@ static int publish(struct pub *pub, const char *data, size_t length, int64_t lin
     }
     evbus_event *event = build(pub, data, length);
     rc = event ? publish_event(pub, event) : evbus_last_code();
-    if (rc == 0)
+    if (rc == 0) {
         progress_set(++pub->published);
+        pub->published_line = pub->line;
+    }
     if (rc == 0 && pub->wait)
         rc = wait_below(pub, 1);
     if (rc == CLI_OK && pub->wait)
@@ -430,10 +467,12 @@ static int publish_lines(struct pub *pub, struct input_file *input)
     while (rc == CLI_OK && input_line(input)) {
         if (input->length == 0 || (!pub->bytes && input_is_blank(input->text)))
             continue;
+        pub->line = input->line;
         rc = publish_text(pub, input->text, input->length, input->line);
     }
     if (rc != CLI_OK)
-        cli_error("stopped at line %" PRId64, input->line);
+        cli_error("stopped at line %" PRId64 ": nothing after line %" PRId64 " was published",
+                  input->line, pub->published_line);
     return rc;
 }
 
@@ -487,6 +526,10 @@ static int finish(struct pub *pub, int status)
         count_lost_follow_ups(pub);
     evbus_close(pub->bus, 0);
     evbus_free(pub->bus); /* after it no report runs */
+    if (pub->publish_flags & EVBUS_FOLLOW_UP && (status != CLI_OK || pub->lost > 0))
+        pub->lost_lines =
+            (struct lost_lines){.first = 1, .last = pub->published_line, .may_be_stored = true};
+    lost_lines_flush(&pub->lost_lines);
     if (status != CLI_OK)
         return status;
     if (pub->lost == 0)
