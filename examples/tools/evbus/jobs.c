@@ -126,7 +126,16 @@ static bool precedes(const char *position, const char *other)
            (ms < other_ms || (ms == other_ms && n < other_n));
 }
 
-/* The durable subscriptions and leaders whose checkpoint is before the event. NULL: unknown. */
+/* `event` NULL: one that the history no longer has. */
+static bool may_hold(const json_t *durable, const evbus_event *event)
+{
+    if (!event)
+        return json_is_true(json_object_get(durable, "trimmed"));
+    return evbus_pattern_matches(text_of(durable, "pattern"), evbus_event_type(event)) == 1 &&
+           precedes(text_of(durable, "position"), evbus_event_position(event));
+}
+
+/* The durable subscriptions and leaders that may hold the event. NULL: unknown. */
 static json_t *find_pending(const struct jobs *jobs, const evbus_event *event)
 {
     char *text = evbus_durables_quick_json(jobs->bus, (int)jobs->wait_ms);
@@ -134,12 +143,9 @@ static json_t *find_pending(const struct jobs *jobs, const evbus_event *event)
     if (!text)
         cli_note(jobs->cli, "%s", evbus_last_error());
     evbus_string_free(text);
-    for (size_t i = json_array_size(rows); i > 0; i--) {
-        const json_t *row = json_array_get(rows, i - 1);
-        if (evbus_pattern_matches(text_of(row, "pattern"), evbus_event_type(event)) != 1 ||
-            !precedes(text_of(row, "position"), evbus_event_position(event)))
+    for (size_t i = json_array_size(rows); i > 0; i--)
+        if (!may_hold(json_array_get(rows, i - 1), event))
             json_array_remove(rows, i - 1);
-    }
     return rows;
 }
 
@@ -148,7 +154,7 @@ static void print_pending(const json_t *pending)
     if (!pending)
         puts(" is in no group's queue, but a durable subscription or leader may still need it.");
     else if (json_array_size(pending) == 0)
-        puts(" is not in any queue: it has finished or was removed, or no group received it.");
+        puts(" is not in any queue of a group, and no checkpoint is known to be before it.");
     else
         puts(" is in no group's queue, but these checkpoints have not passed it:");
     for (size_t i = 0; i < json_array_size(pending); i++) {
@@ -177,6 +183,21 @@ static void print_stored(const struct jobs *jobs, const evbus_event *event)
     puts(".");
 }
 
+static void print_unknown(const struct jobs *jobs)
+{
+    cli_error(
+        "%s is neither in a queue nor in the history: it was never published, was cancelled, "
+        "or is no longer stored. A durable subscription or leader may still hold it in memory",
+        jobs->id);
+    json_t *pending = find_pending(jobs, NULL);
+    for (size_t i = 0; i < json_array_size(pending); i++) {
+        const json_t *row = json_array_get(pending, i);
+        cli_note(jobs->cli, "%s %s (%s) has not passed some events that are no longer stored",
+                 text_of(row, "kind"), text_of(row, "name"), text_of(row, "pattern"));
+    }
+    json_decref(pending);
+}
+
 /* Only a search of all groups and states shows that a job is in no queue. */
 static int report_absence(const struct jobs *jobs)
 {
@@ -199,9 +220,7 @@ static int report_absence(const struct jobs *jobs)
     if (is_known)
         print_stored(jobs, evbus_list_at(list, 0));
     else
-        cli_error("%s is neither in a queue nor in the history: it was never published, was "
-                  "cancelled, or has finished and is no longer stored",
-                  jobs->id);
+        print_unknown(jobs);
     evbus_list_free(list);
     return is_known ? CLI_OK : CLI_ERROR;
 }
