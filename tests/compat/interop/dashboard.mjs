@@ -10,7 +10,7 @@ import { delimiter, join } from 'node:path';
 import axe from 'axe-core';
 import { chromium } from 'playwright-core';
 
-const SOON = 20000;
+const SOON = 60000;
 const TOKEN = 'a-token-for-the-dashboard-0123456789';
 const built = (name) => new URL(`../${name}`, import.meta.url).pathname;
 const folder = mkdtempSync(join(tmpdir(), 'evb-dashboard-'));
@@ -149,8 +149,20 @@ async function publishesByKeyboard() {
     await shows('#publish-what', 'Published order.created at');
     await shows('#live-events li', '{"id":12345678901234567890}');
     await view('gateway');
-    await shows('.chart', /Published by clients(0\.)?[1-9]/);
+    await shows('.chart', /^Published by clients.*Peak [1-9]/);
     await view('events');
+}
+
+async function publishesOnceForADoubleClick() {
+    await page.evaluate(() => {
+        window.submitted = 0;
+        document.addEventListener('submit', () => window.submitted++);
+    });
+    await page.fill('#event [name=type]', 'button.clicked');
+    await page.fill('#event [name=correlation]', '');
+    await page.dblclick('#event button');
+    await shows('#live-events li', 'button.clicked');
+    equal(await page.evaluate(() => window.submitted), 1);
 }
 
 async function showsMarkupAsText() {
@@ -243,6 +255,8 @@ async function searchesFurther() {
     const numbers = Array.from({ length: 230 }, (_, i) => i);
     const since = await page.evaluate(() => new Date().toLocaleTimeString('en-GB'));
     await publishMany(numbers);
+    await until('Redis has all events', () =>
+        tool('history', '--type', 'many', '--limit', '1000', '--json').trim().split('\n').length === numbers.length);
     await search('many', since);
     await shows('#history-what', /^100 events, \d\d:\d\d:\d\d to \d\d:\d\d:\d\d\. There are older events\.$/);
     await page.click('#older');
@@ -347,7 +361,8 @@ async function answersTheOperatorsQuestions() {
     await shows('#findings', /\d\d events lost by 1 service: mailer/);
     await shows('#findings', '1 slow service: mailer (mail.send)');
     await shows('#findings', 'Subscriptions have stalled in 1 service: resizer (image.resize)');
-    await shows('#findings', '3 dead letters: billing (3)');
+    await shows('#findings', '3 dead letters: billing of invoice.* (3)');
+    await shows('#findings code', "evbus dead retry --all --type 'invoice.*' --group billing");
     await shows('#fleet-losses tr', /^Subscription backlog full\d+mailer/);
     await fitsAt(400);
     await view('groups');
@@ -434,7 +449,7 @@ async function settlesDeadLetters() {
 // Redis still lists the member that was killed.
 async function controlsGroups() {
     await view('fleet');
-    await shows('#findings', '1 group with a backlog and no live member: billing (backlog 2)');
+    await shows('#findings', '1 group with a backlog and no live member: billing of invoice.* (backlog 2)');
     await view('groups');
     await shows('#groups-list tr', /^billing.*No live member/);
     await press('Pause group billing');
@@ -513,7 +528,7 @@ async function followsAJobById() {
     await press(/^Retry report/);
     await row(/Waitingreports/);
     await startWorker('handle');
-    await shows('#jobs-list', /^This event is in no queue: it has finished.* report\.build was published at/);
+    await shows('#jobs-list', /^This event is in no group's queue.* report\.build was published at.*may still hold it/);
     await until('the handler has run', async () => (await call(port, 'fleet/services'))[1].services
         .some((one) => one.name === 'reports' && one.subscriptions?.[0]?.handled === 1));
 }
@@ -611,6 +626,30 @@ async function flagsAFailingGroup() {
     await page.click('#findings a:has-text("Jobs are failing")');
     await firstCellsAre('#groups-list', ['billing']);
     await shows('#groups-list tr', /^billinginvoice\.\*.*Failing/);
+}
+
+// Runs the command of a finding in a shell.
+async function followRemedy(finding, ...options) {
+    const command = await page.locator('#findings li', { hasText: finding }).locator('code').textContent();
+    execFileSync('sh', ['-c', [command, ...options].join(' ')],
+        { stdio: 'pipe', env: { ...process.env, PATH: `${built('')}${delimiter}${process.env.PATH}` } });
+    await page.locator('#findings li', { hasText: finding }).waitFor({ state: 'detached' });
+}
+
+async function curesFindings() {
+    await startService('retired', 'handle', 'old.>', 'group=billing', 'handle', 'old.>', 'durable=old',
+        'handle', 'old.>', 'leader=old');
+    tool('groups', 'pause', 'old.>', 'billing');
+    services.retired.kill('SIGINT');
+    await services.retired.ended;
+    publish('shop', 'old.job', 1);
+    tool('groups', 'limit', 'old.>', 'billing', '1');
+    await view('fleet');
+    await followRemedy('1 group paused: billing of old.>');
+    await followRemedy('at the backlog limit: billing of old.>');
+    await followRemedy('no live member: billing of old.>', '--yes');
+    await followRemedy('not running: old', '--yes');
+    await followRemedy('without a leader: old', '--yes');
 }
 
 async function answersBeforeItStops() {
@@ -852,15 +891,17 @@ process.on('SIGTERM', () => process.exit(1));
 const port = await freePort();
 const redisPort = await freePort();
 const redisUrl = `redis://127.0.0.1:${redisPort}`;
-process.env.EVBUS_REDIS_URL = redisUrl;
+// Some steps suspend Redis or a service. No timeout may end that, however long the machine pauses.
+Object.assign(process.env, { EVBUS_REDIS_URL: redisUrl, EVBUS_REDIS_PING_TIMEOUT: '60s', EVBUS_REDIS_CONNECT_TIMEOUT: '60s',
+    EVBUS_LEASE_TTL: '120s' });
 const steps = [eventSourceResumes,
-    isHealthy, publishesByKeyboard, showsMarkupAsText, showsNoData, filters, pauses, showsTheWay, searchesFurther,
-    staysAtTheSearch, showsAFanOut,
+    isHealthy, publishesByKeyboard, publishesOnceForADoubleClick, showsMarkupAsText, showsNoData, filters, pauses,
+    showsTheWay, searchesFurther, staysAtTheSearch, showsAFanOut,
     leavesTheWheelToThePage, answersTheOperatorsQuestions, sortsAndFollowsFindings, keepsFocusAndDetails,
     settlesDeadLetters, controlsGroups, cancelsAndRemoves, followsAJobById, separatesLettersWithOneId,
     listsJobsOfAGroup, searchesBeyondTheList,
-    limitsTokens, flagsAFailingGroup, answersBeforeItStops, sharesQueries, tellsOfAnOutage, isQuiet, comesBackByItself,
-    tellsWhatIsLost, asksForAToken, worksUnderASubPath, asksNoOtherHost];
+    limitsTokens, flagsAFailingGroup, curesFindings, answersBeforeItStops, sharesQueries, tellsOfAnOutage, isQuiet,
+    comesBackByItself, tellsWhatIsLost, asksForAToken, worksUnderASubPath, asksNoOtherHost];
 let passed = 0;
 try {
     redis = startRedis(redisPort);

@@ -115,6 +115,13 @@ static void watch_outbox(const evbus *bus, int64_t now)
     }
 }
 
+/* Rounded, but never to 0: a single event must show, however late the tick is. */
+static int64_t per_second(int64_t events, int64_t passed_ms)
+{
+    int64_t rate = (events * 1000 + passed_ms / 2) / passed_ms;
+    return events > 0 && rate == 0 ? 1 : rate;
+}
+
 void dashboard_second(struct gateway *gateway)
 {
     int64_t now = now_ms(), totals[COUNTERS], passed = now - recent.at_ms;
@@ -125,7 +132,7 @@ void dashboard_second(struct gateway *gateway)
     read_totals(gateway, totals);
     if (recent.at_ms != 0 && passed > 0) {
         for (int i = 0; i < COUNTERS; i++)
-            recent.rates[place][i] = ((totals[i] - recent.totals[i]) * 1000 + passed / 2) / passed;
+            recent.rates[place][i] = per_second(totals[i] - recent.totals[i], passed);
         recent.rtt_us[place] =
             recent.mode == EVBUS_MODE_DEGRADED ? -1 : evbus_stat(gateway->bus, "rtt_us");
         recent.count++;

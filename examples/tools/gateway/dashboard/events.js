@@ -246,6 +246,7 @@ function start() {
     onSubmit('live-filter', 'live-what', filterLive);
     onSubmit('search', 'history-what', search);
     onSubmit('event', 'publish-what', publish);
+    byId('event').querySelector('button').onclick = (event) => event.detail <= 1; // a double click publishes once
     byId('pause').addEventListener('click', pause);
     byId('older').addEventListener('click', () => attempt('older-what', showOlder));
     setInterval(showLive, SHOW_EVERY_MS);

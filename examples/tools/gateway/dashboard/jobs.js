@@ -214,10 +214,11 @@ function showState(state, { type, group }) {
 function absenceText(history = []) {
     if (history instanceof Error)
         return `No job has this id. The history could not be searched: ${history.message}.`;
+    const caveat = 'A durable subscription or leader may still hold it: "evbus jobs --id ID" checks their checkpoints.';
     if (history.length === 0)
-        return 'No job and no event in the history has this id.';
-    return `This event is in no queue: it has finished, was removed, or no group received it. The history shows that ${
-        history[0].type} was published at ${time(history[0].time)}.`;
+        return `No job and no event in the history has this id. ${caveat}`;
+    return `This event is in no group's queue. The history shows that ${
+        history[0].type} was published at ${time(history[0].time)}. ${caveat}`;
 }
 
 /** @type {(id: string) => void} The rows follow the job even under the pointer. */

@@ -42,10 +42,32 @@ function queryOf(view, items) {
     return [...new Set(items.flatMap(subjects[view]))].map((key) => ['only', key]);
 }
 
-// One finding for all items of a kind: `title` gets their number, and `describe` names one.
-function finding(level, view, items, title, describe) {
-    return items.length > 0 &&
-        { level, view, query: queryOf(view, items), title: title(items.length), detail: some(items.map(describe)) };
+/** @typedef {(item: any) => string[]} Remedy Returns advice, followed by the arguments of an evbus command. */
+
+/** @type {Record<string, Remedy>} */
+const remedies = {
+    inspect: (one) => ['For details, run', 'services', one.node],
+    unblock: (one) => (one.reason?.includes('is held up by a retry')
+        ? ['Fix the handler, or discard the event with', 'durables', 'skip', 'NAME', 'ID'] : remedies.inspect(one)),
+    retry: (one) => ['Fix the cause, then run', 'dead', 'retry', '--all', '--type', one.type, '--group', one.group],
+    fix: (one) => ['Fix the handler. For the reasons, run', 'jobs', '--type', one.type, '--group', one.group],
+    raise: (one) => ['Add members, or raise the limit with', 'groups', 'limit', one.type, one.group, String(2 * one.limit)],
+    serve: (one) => ['Start a member, or delete a retired group and its jobs with', 'groups', 'delete', one.type, one.group],
+    resume: (one) => ['To resume, run', 'groups', 'resume', one.type, one.group],
+    start: (one) => ['Start its service, or delete a retired name with', `${one.kind}s`, 'delete', one.name],
+};
+
+/** @type {(word: string) => string} */
+const shellWord = (word) => (/^[\w.:-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
+
+/** @type {(remedy: string[]) => Element} */
+const remedyLine = ([advice, ...words]) =>
+    make('small', {}, ` ${advice} `, make('code', {}, `evbus ${words.map(shellWord).join(' ')}`));
+
+// One finding for all items of a kind: `title` gets their number, `describe` names one, and `remedy` gets the first.
+function finding(level, view, items, title, describe, remedy = undefined) {
+    return items.length > 0 && { level, view, query: queryOf(view, items), title: title(items.length),
+        detail: some(items.map(describe)), remedy: remedy?.(items[0]) };
 }
 
 const most = (items, value) => items.filter((one) => value(one) > 0).sort((a, b) => value(b) - value(a));
@@ -101,7 +123,8 @@ function stateFinding(state, title) {
         const isNamed = patterns.every((pattern) => reason.startsWith(`: ${pattern} `));
         return `${service.name}${isNamed ? '' : ` (${some(patterns, 2)})`}${reason}`;
     };
-    return finding(STATES[state][0], 'fleet', answering().filter(isIn(state)).filter(isAffected), title, describe);
+    return finding(STATES[state][0], 'fleet', answering().filter(isIn(state)).filter(isAffected), title, describe,
+        state === 'stalled' ? remedies.unblock : remedies.inspect);
 }
 
 function serviceFindings() {
@@ -115,7 +138,7 @@ function serviceFindings() {
         finding('bad', 'fleet', losing,
                 (n) => `${plural(sum(losing, (one) => one.lost.events), 'event')} lost by ${services(n)}`,
                 (one) => `${one.name} (${count(one.lost.events)}${
-                    one.rates?.lost > 0 ? ', still losing' : ''})`),
+                    one.rates?.lost > 0 ? ', still losing' : ''})`, remedies.inspect),
         stateFinding('stalled', (n) => `Subscriptions have stalled in ${services(n)}`),
         stateFinding('slow', (n) => plural(n, 'slow service')),
         finding('bad', 'fleet', others.filter(isOutboxFull),
@@ -135,29 +158,30 @@ function serviceFindings() {
 
 function groupFindings() {
     const all = fleet.groups.data ?? [];
-    const backlog = (one) => `${one.group} (backlog ${count(one.waiting)})`;
+    const label = (one) => `${one.group} of ${one.type}`;
+    const backlog = (one) => `${label(one)} (backlog ${count(one.waiting)})`;
     return [
         finding('bad', 'dead', most(all, (one) => one.dead),
                 () => plural(sum(all, (one) => one.dead), 'dead letter'),
-                (one) => `${one.group} (${count(one.dead)})`),
+                (one) => `${label(one)} (${count(one.dead)})`, remedies.retry),
         finding('bad', 'groups', all.filter((one) => hasMember(one, 'failing')),
-                (n) => `Jobs are failing in ${groups(n)}`, (one) => `${one.group} of ${one.type}`),
+                (n) => `Jobs are failing in ${groups(n)}`, label, remedies.fix),
         finding('bad', 'groups', all.filter(isGroupFull),
-                (n) => `${groups(n)} at the backlog limit`, backlog),
+                (n) => `${groups(n)} at the backlog limit`, backlog, remedies.raise),
         finding('warn', 'groups', most(all, (one) => one.dead_dropped),
                 () => `${
                     plural(sum(all, (one) => one.dead_dropped),
                            'dead letter')} evicted by group.dead.max.bytes`,
-                (one) => `${one.group} (${count(one.dead_dropped)})`),
+                (one) => `${label(one)} (${count(one.dead_dropped)})`),
         finding('warn', 'groups', all.filter((one) => !one.paused && isUnserved(one)),
                 (n) => `${groups(n)} with a backlog and no live member`,
-                (one) => `${one.group} (backlog ${count(one.waiting + one.in_hand)})`),
+                (one) => `${label(one)} (backlog ${count(one.waiting + one.in_hand)})`, remedies.serve),
         finding('warn', 'groups', all.filter((one) => isFallingBehind(one) && !hasMember(one, 'stalled', 'failing')),
                 (n) => `${groups(n)} falling behind`, backlog),
         finding('warn', 'groups', all.filter(isCopyLagging), (n) => `${groups(n)} lagging`,
-                (one) => `${one.group} (up to ${plural(one.uncopied, 'stored event')} to copy)`),
+                (one) => `${label(one)} (up to ${plural(one.uncopied, 'stored event')} to copy)`),
         finding('warn', 'groups', all.filter((one) => one.paused), (n) => `${groups(n)} paused`,
-                backlog),
+                backlog, remedies.resume),
     ];
 }
 
@@ -179,8 +203,9 @@ function durableFindings() {
             (n) => `History trimmed past ${plural(n, 'checkpoint')}`, (one) => one.name),
         finding('warn', 'durables', all.filter((one) => one.holder && one.lag_ms >= LAG_MS && !isReportedByHolder(one)),
             (n) => `${plural(n, 'durable')} lagging`, lag),
-        finding('warn', 'durables', free('durable'), (n) => `${plural(n, 'durable')} not running`, lag),
-        finding('warn', 'durables', free('leader'), (n) => `${plural(n, 'election')} without a leader`, (one) => one.name),
+        finding('warn', 'durables', free('durable'), (n) => `${plural(n, 'durable')} not running`, lag, remedies.start),
+        finding('warn', 'durables', free('leader'), (n) => `${plural(n, 'election')} without a leader`, (one) => one.name,
+            remedies.start),
     ];
 }
 
@@ -234,6 +259,6 @@ export function showVerdict(isCut, view) {
     patch('verdict-what', findings.length === 0 ? title : view === 'fleet' ? tally(findings) : link('fleet', title));
     patch('findings', ...findings.map((one) => keyed(one.title.replace(/[\d,]+|s\b/g, ''), make('li', {},
         badge(one.level, labels[one.level]), make('span', {}, one.view ? link(one.view, one.title, one.query)
-            : make('b', {}, one.title), one.detail && `: ${one.detail}`)))));
+            : make('b', {}, one.title), one.detail && `: ${one.detail}`, one.remedy ? remedyLine(one.remedy) : '')))));
     document.title = level && level !== 'good' ? `${title} – evbus` : 'evbus';
 }
