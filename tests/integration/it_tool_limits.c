@@ -1,0 +1,116 @@
+/* it_tool_limits.c - what the tools report when Redis is full, a group refuses events, the history
+ * is trimmed or a process is paused. */
+#include "fixtures/gateway.h"
+
+enum { WAIT_MS = 30000 };
+
+/* Runs a shell command in which `evbus` uses the test's server. */
+static struct program *shell(const char *command)
+{
+    char script[1000];
+    snprintf(script, sizeof script, "evbus() { %s -s %s \"$@\"; }; %s", program_built("evbus"),
+             server->socket, command);
+    return program_start(NULL, (char *[]){"sh", "-c", script, NULL});
+}
+
+static void expect_end(struct program *program, int status, const char *message)
+{
+    if (program_end(program) != status || !strstr(program->err, message))
+        ck_abort_msg("not status %d with \"%s\", but %d: %.1500s", status, message, program->status,
+                     program->err);
+    program_free(program);
+}
+
+START_TEST(pub_names_refused_lines)
+{
+    evbus *bus = server_bus(server, NULL);
+    ck_assert_int_eq(
+        evbus_sub_wait(bus_subscribe(bus, "job", "group=g", handle_fail, NULL), WAIT_MS), 0);
+    bus_end(bus);
+    expect_end(shell("evbus groups -W 60 limit job g 2"), 0, "");
+    expect_end(shell("printf '{\"type\":\"%s\"}\\n' job job job job other job other | evbus pub -W "
+                     "60 -l --envelope"),
+               1, "evbus: lines 3-4: not stored\nevbus: line 6: not stored\nevbus: 3 of 7 events");
+}
+END_TEST
+
+/* Follow-ups have no delivery reports. */
+START_TEST(pub_names_unconfirmed_follow_ups)
+{
+    ck_assert_int_eq(server_command(server, "ACL SETUSER default -publish"), 0);
+    expect_end(shell("export EVBUS_JOB=yes; seq 3 | evbus pub -W 60 -l job"), 4,
+               "lines 1-3: possibly not stored");
+}
+END_TEST
+
+/* The timeout also limits connecting, so it cannot be short. */
+START_TEST(pub_names_unanswered_lines)
+{
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory 1"), 0);
+    struct program *tool = shell("seq 9 | evbus pub -l -X outbox.events=3 job");
+    program_expect_err(tool, "stopped at line 4: nothing after line 3 was published");
+    expect_end(tool, 27, "lines 1-3: ");
+}
+END_TEST
+
+START_TEST(bench_keeps_little_in_redis)
+{
+    expect_end(shell("evbus bench -X history.max.bytes=1GiB --events 300 --size 100000"), 0, "");
+    long long bytes =
+        server_command(server, "MEMORY USAGE evbus:inbox:bench:history:{0} SAMPLES 0");
+    ck_assert_int_gt(bytes, 0);
+    ck_assert_int_lt(bytes, 6 << 20);
+}
+END_TEST
+
+START_TEST(bench_ends_when_redis_is_full)
+{
+    static const char *const commands[] = {
+        "evbus bench -W 200ms", "evbus bench -W 200ms --events 1", "evbus bench -W 200ms --rate 1",
+        "evbus bench -W 200ms -X outbox.events=10"};
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory 1"), 0);
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++)
+        expect_end(shell(commands[i]), 27, "events were received, and none for 0.2 s");
+}
+END_TEST
+
+START_TEST(jobs_names_the_holder_of_a_trimmed_event)
+{
+    evbus *bus = server_bus(server, "lease.ttl", "60s", NULL);
+    evbus_sub *sub =
+        bus_subscribe(bus, "paid", "durable=ledger retries=forever", handle_fail, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, WAIT_MS), 0);
+    expect_end(shell("evbus pub -W 60 --id held paid 1"), 0, "");
+    expect_end(shell("evbus pub -W 60 -X history.max.events=1 --count 1000 other 1"), 0, "");
+    expect_end(shell("evbus jobs -W 60 --id held"), 1,
+               "may still hold it in memory\nevbus: durable ledger (paid) has not passed");
+    bus_end(bus);
+}
+END_TEST
+
+/* The event and the pause usually fall between the same two samples. */
+START_TEST(chart_shows_one_event_in_a_slow_tick)
+{
+    if (skip_without_gateway())
+        return;
+    start(NULL);
+    answers(ask(NULL, "/api/events/publish", "{\"type\":\"rare\"}"), "201", "");
+    program_signal(gateway, SIGSTOP);
+    nap_us(2100000);
+    program_signal(gateway, SIGCONT);
+    ask_until(NULL, "/dashboard/state", "[1,");
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("tool: limits");
+    add(suite, "refused_lines", pub_names_refused_lines);
+    add(suite, "follow_ups", pub_names_unconfirmed_follow_ups);
+    suite_realtime(add(suite, "unanswered_lines", pub_names_unanswered_lines));
+    add(suite, "bench_memory", bench_keeps_little_in_redis);
+    add(suite, "bench_ends", bench_ends_when_redis_is_full);
+    add(suite, "trimmed_event", jobs_names_the_holder_of_a_trimmed_event);
+    add(suite, "slow_tick", chart_shows_one_event_in_a_slow_tick);
+    return suite_run(suite, argc, argv);
+}
