@@ -886,7 +886,10 @@ function cleanUp() {
 }
 
 process.on('exit', cleanUp);
-process.on('SIGTERM', () => process.exit(1));
+process.on('SIGTERM', () => {
+    console.log('FAILED: stopped by SIGTERM');
+    process.exit(1);
+});
 
 const port = await freePort();
 const redisPort = await freePort();
