@@ -12,6 +12,7 @@ import { chromium } from 'playwright-core';
 
 const SOON = 60000;
 const TOKEN = 'a-token-for-the-dashboard-0123456789';
+const NO_REUSE = { connection: 'close' }; // Node.js does not retry when an idle connection is closed under a request
 const built = (name) => new URL(`../${name}`, import.meta.url).pathname;
 const folder = mkdtempSync(join(tmpdir(), 'evb-dashboard-'));
 const running = new Set();
@@ -326,7 +327,7 @@ const firstCellsAre = (list, names) => until(`${list} lists ${names}`,
 // With a body, a POST. Returns the status and the JSON.
 async function call(at, path, body = undefined, headers = {}) {
     const response = await fetch(`http://127.0.0.1:${at}/${path}`,
-        { headers, ...(body && { method: 'POST', body: JSON.stringify(body) }) });
+        { headers: { ...headers, ...NO_REUSE }, ...(body && { method: 'POST', body: JSON.stringify(body) }) });
     return [response.status, await response.json()];
 }
 
@@ -773,7 +774,7 @@ async function worksUnderASubPath() {
     const outside = [];
     const inner = ({ url }) => (url.startsWith('/bus/') ? url.slice('/bus'.length) : outside.push(url) && '/none');
     const proxy = createHttpServer((request, response) => request.pipe(
-        forward({ host: '127.0.0.1', port, path: inner(request), method: request.method, headers: request.headers },
+        forward({ host: '127.0.0.1', port, path: inner(request), method: request.method, headers: request.headers, agent: false },
             (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers)))));
     proxy.on('upgrade', (request, socket) => {
         const head = Object.entries(request.headers).map(([name, value]) => `${name}: ${value}\r\n`).join('');
