@@ -51,7 +51,7 @@ BUILT_WITH = SRC="$(strip $(SRC))" AID_SRC="$(AID_SRC)" B=$(B) CC="$(CC)" CXX="$
 # Exhaustive sweeps (each command, allocation, byte or step in turn), long runs under faults, and the other programs
 # that take the most processor time: check-all runs them.
 SWEEPS := it_denied it_missing it_refused it_scarce it_tls_wire it_tls_bad it_herd it_explicit_random it_faults \
-	it_tool_search it_canary \
+	it_tool_search it_canary it_dead_slices \
 	it_group_faults it_history_faults it_history_query it_history_filter it_later_failover it_large it_full it_memory \
 	it_history_recovery it_history_gaps it_replay_last it_outbox_restore it_output_limit it_two_masters it_tls_rotate \
 	it_addresses it_diagnosis it_doctor it_slow it_hostile it_guest_exit it_guest_races it_tool_guest it_workers_end test_script_trim \
@@ -65,7 +65,7 @@ SHORT_TESTS := $(filter-out $(SWEEPS),$(TESTS))
 SAMPLES := it_failover/what_the_replicas_lack it_outbox/drop_oldest_keeps_exactly_the_newest it_replay/from_a_position \
 	it_later/after_a_restart_of_all it_chain/unsent it_room/bulk it_group_start/redis_starts_last it_retries/redeploy \
 	it_acl_printed/manual it_gateway/publishes_and_finds it_group_control/tool it_sharded/secured \
-	it_silent_gaps/expiry test_simulation/retries test_defaults/minute
+	it_silent_gaps/expiry test_simulation/retries test_defaults/minute it_dead_slices/query
 programs_of = $(foreach name,$1,$(firstword $(subst /, ,$(name))))
 CHECKS = manual tutorial structure runner html_links config5 $(SAMPLES) $(SHORT_TESTS)
 SHORT_RUN = $(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-30}

@@ -697,7 +697,7 @@ START_TEST(tool_finds_and_skips_a_held_event_on_a_full_redis)
     server_command(server, "CONFIG SET maxmemory 0");
     expect_count(&written, 19, SOON);
     stop(&process);
-    expect_tool("it has finished", "jobs", "--id", "3", NULL);
+    expect_tool("no checkpoint is known to be before it", "jobs", "--id", "3", NULL);
     end();
 }
 END_TEST
