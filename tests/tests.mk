@@ -102,7 +102,7 @@ LONG_RUN = EVB_TEST_JOBS=$${EVB_TEST_JOBS-$$(($(CPUS) < 8 ? 4 * $(CPUS) : 32))} 
 # The long form: three times the events, rounds and faults; once more with no other rights in Redis than needed; with the
 # files of examples/deploy/; with the Redis for users' tests; under valgrind; beside processes of each release
 # and of other event buses; and with the packages for other languages.
-LONG_CHECKS = acl coalesce unsharded inside deploy deploy_restart nginx valgrind beside_others beside_dashboard protocol \
+LONG_CHECKS = acl coalesce guest_tls unsharded inside deploy deploy_restart nginx valgrind beside_others beside_dashboard protocol \
 	ffi_header incidents $(SWEEP_SCRIPTS) $(LANGUAGE_TESTS) $(filter $(SLOW_LONG),$(LONG_TESTS)) $(COMPAT_TESTS) \
 	$(filter-out $(SLOW_LONG),$(LONG_TESTS))
 WITH_REALTIME = $(if $(ONLY),,yes)
@@ -173,6 +173,7 @@ covered-tests: all $(addprefix $(B)/,$(or $(ONLY),$(TESTS)))
 .PHONY: coverage covered-tests check check-only check-flaky check-realtime check-all check-unsharded check-programs \
 	check-release check-structure check-install check-manual lint check-san build-san san-programs san-tests
 
+include tests/fixtures/host.mk
 include tests/bench/bench.mk
 include tests/compat/interop/beside.mk
 include tests/bindings/languages.mk

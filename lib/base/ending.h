@@ -1,18 +1,29 @@
 /*
- * ending.h - the end of the process. exit(3) runs the handlers of other libraries while our threads
- * live on: OpenSSL's takes away what a connection is just using. So its calls go through a gate
- * that is shut before. Any thread.
+ * ending.h - the gate around all calls of OpenSSL, and the library's exit hook. The gate is shut
+ * before OpenSSL frees its state, because our threads outlive that. fork(2) waits until the gate is
+ * empty, so that the child inherits none of OpenSSL's locks from us. Any thread.
  */
 #ifndef EVB_ENDING_H
 #define EVB_ENDING_H
 #include <stdbool.h>
 
-/* At exit() first() is called (NULL: nothing), then the gate is shut; before the handlers of those
- * who registered before this call. False: no memory. */
+/* exit() calls first() once, before the hooks that were registered before this call. With NULL, the
+ * function of an earlier call moves to this position. False: no memory. */
 bool evb_ending_register(void (*first)(void));
-/* False: the process ends. True: it waits for evb_ending_leave(), which must follow soon, on this
- * thread, and with no function of the user's in between. */
+/* False: the gate is shut. True: evb_ending_leave() must follow on this thread. In between, do not
+ * enter again, wait, log or call the program's allocator. */
 bool evb_ending_enter(void);
 void evb_ending_leave(void);
+void evb_ending_shut(void); /* for good; returns when the other threads have left */
+
+/* Around getaddrinfo(3), which takes locks while it computes, but may also wait for the network.
+ * fork() waits until this thread has finished or sleeps, if the system can report that. */
+void evb_ending_begin_lookup(void);
+void evb_ending_end_lookup(void);
+
+/* OpenSSL also takes locks when a thread that has used it ends. A thread of the library calls
+ * evb_ending_end_thread() last, which runs `release` inside the gate if this thread has set it. */
+void evb_ending_at_thread_end(void (*release)(void));
+void evb_ending_end_thread(void);
 
 #endif

@@ -4,6 +4,7 @@
 #include "base/ascii.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/fork.h"
 #include "base/json.h"
 #include "base/last_resort.h"
 #include "base/secret.h"
@@ -28,7 +29,8 @@ static int target_push(struct evb_log *log, evbus_log_fn fn, void *user)
     return 0;
 }
 
-static _Thread_local int calling;
+/* Inside a log function: 1 + the fork generation that called it; else 0. */
+static _Thread_local unsigned calling;
 
 void evb_log_init(struct evb_log *log, const char *name, int level)
 {
@@ -67,9 +69,10 @@ static void send_line(struct evb_log *log, int level, const char *line)
     struct evb_log_target *target = atomic_load(&log->target);
     if (!target || !target->fn || level > atomic_load(&log->level))
         return;
-    calling++;
+    unsigned outer = calling;
+    calling = evb_fork_generation() + 1;
     target->fn(level, line, target->user);
-    calling--;
+    calling = outer;
 }
 
 /* False: it was not kept, because the slots are used up or have been replayed meanwhile. */
@@ -171,5 +174,5 @@ bool evb_log_takes(struct evb_log *log, int level)
 
 bool evb_log_is_calling(void)
 {
-    return calling > 0;
+    return calling == evb_fork_generation() + 1;
 }

@@ -1,6 +1,7 @@
 /* loop.c - the loop and its inbox. Posting: any thread; all else: the loop's thread. */
 #include "base/loop.h"
 #include "base/clock.h"
+#include "base/ending.h"
 #include "base/err.h"
 #include "base/platform_fd.h"
 #include "base/thread.h"
@@ -302,6 +303,7 @@ static void *loop_main(void *arg)
         pthread_detach(pthread_self());
         loop->gone(loop->gone_user);
     }
+    evb_ending_end_thread();
     return NULL;
 }
 

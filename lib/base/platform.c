@@ -16,6 +16,8 @@
 #endif
 #ifdef __APPLE__
 #include <crt_externs.h>
+#else
+#include <elf.h>
 #endif
 
 #if !EVB_LINUX
@@ -187,6 +189,66 @@ int evb_platform_thread_create(pthread_t *thread, const pthread_attr_t *attribut
     while (rc == 0 && !atomic_load(&launch.named))
         sched_yield();
     return rc;
+}
+
+#endif
+
+#ifdef __APPLE__
+
+bool evb_platform_is_unloadable(void)
+{
+    return false; /* an image with thread-local variables stays loaded */
+}
+
+#else
+
+/* This object's dynamic section, as pairs of tag and value. A static program may have none. */
+extern const uintptr_t _DYNAMIC[] __attribute__((weak, visibility("hidden")));
+
+/* Only programs have DT_DEBUG. */
+bool evb_platform_is_unloadable(void)
+{
+    if (!_DYNAMIC)
+        return false;
+    for (const uintptr_t *entry = _DYNAMIC; entry[0] != DT_NULL; entry += 2)
+        if (entry[0] == DT_DEBUG || (entry[0] == DT_FLAGS_1 && entry[1] & DF_1_NODELETE))
+            return false;
+    return true;
+}
+
+#endif
+
+#if EVB_LINUX
+
+int evb_platform_thread_id(void)
+{
+    return (int)syscall(SYS_gettid);
+}
+
+/* proc(5): the file begins with "ID (NAME) STATE". */
+bool evb_platform_thread_is_running(int id)
+{
+    char path[64], text[64] = "";
+    snprintf(path, sizeof path, "/proc/self/task/%d/stat", id);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    const char *name_end = read(fd, text, sizeof text - 1) > 0 ? strrchr(text, ')') : NULL;
+    close(fd);
+    return name_end && name_end[1] && name_end[2] != 'S';
+}
+
+#else
+
+int evb_platform_thread_id(void)
+{
+    return 0;
+}
+
+bool evb_platform_thread_is_running(int id)
+{
+    (void)id;
+    return false;
 }
 
 #endif

@@ -87,12 +87,17 @@ int evb_platform_cpus(void);                 /* that this thread may use; 0: unk
 size_t evb_platform_boot_id(void *out, size_t room);
 /* Fills `out` from the kernel's generator. False: the kernel refused. */
 bool evb_platform_random(void *out, size_t length);
+/* Whether this code is in a shared object that dlclose(3) can unmap. Takes no lock. */
+bool evb_platform_is_unloadable(void);
 
 /* ---- threads ---- */
 
 /* As pthread_create(3). The thread has its name, of at most 15 bytes, when this returns. */
 int evb_platform_thread_create(pthread_t *thread, const pthread_attr_t *attributes,
                                const char *name, void *(*run)(void *), void *arg);
+int evb_platform_thread_id(void); /* of this thread, for the next function; 0: unknown */
+/* Whether a thread runs, or waits only for a CPU or the disk. False if that is unknown. */
+bool evb_platform_thread_is_running(int id);
 void evb_platform_cond_init(pthread_cond_t *cond);
 /* As pthread_cond_timedwait(3), with a deadline on EVB_CLOCK_MONO. */
 int evb_platform_cond_wait(pthread_cond_t *cond, pthread_mutex_t *lock, int64_t deadline_ms);

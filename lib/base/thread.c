@@ -13,6 +13,7 @@
 
 static struct evb_thread *_Atomic records;
 _Thread_local struct evb_thread *evb_thread_known;
+static _Thread_local const struct evb_thread *inherited;
 static pthread_key_t key;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static atomic_bool watched; /* the key tells of a thread's end */
@@ -23,7 +24,7 @@ static void record_release(struct evb_thread *thread)
     for (int i = 0; i < EVB_HAZARDS; i++) /* pthread_exit() inside a handler left them */
         atomic_store(&thread->hazard[i], NULL);
     thread->hazards = thread->callbacks = thread->handled = 0;
-    thread->delivering = false;
+    thread->delivering = thread->is_inherited = false;
     thread->handling = NULL;
     evb_thread_forget_pulled(thread, NULL);
     atomic_fetch_add(&thread->life, 1);
@@ -41,12 +42,20 @@ static void forked(void)
 {
     for (struct evb_thread *t = atomic_load(&records); t; t = t->next) {
         pthread_mutex_init(&t->pull_lock, NULL);
-        if (t == evb_thread_known)
+        if (t == evb_thread_known || t->is_inherited)
             continue;
         t->deferred = NULL;
         t->deferred_end = &t->deferred;
         t->deferred_count = t->deferred_bytes = 0;
         record_release(t);
+    }
+    /* To its own buses, the child is not inside a callback, so it gets a new record. The old one
+     * stays intact for the calls on its stack, to which it may return. */
+    struct evb_thread *own = evb_thread_known;
+    if (own && (own->callbacks || own->delivering)) {
+        own->is_inherited = true;
+        inherited = own;
+        evb_thread_known = NULL;
     }
 }
 
@@ -129,6 +138,11 @@ int evb_thread_start(pthread_t *thread, const pthread_attr_t *attributes, const 
 bool evb_thread_in_callback(void)
 {
     return (evb_thread_known && evb_thread_known->callbacks > 0) || evb_log_is_calling();
+}
+
+const struct evb_handling *evb_thread_inherited_call(void)
+{
+    return inherited ? inherited->handling : NULL;
 }
 
 struct evb_thread *evb_thread_first(void)

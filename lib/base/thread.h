@@ -65,6 +65,7 @@ struct evb_thread {
     unsigned callbacks; /* depth of callbacks of any bus */
     unsigned handled;   /* handler calls not counted yet */
     bool delivering;    /* a snapshot is being walked: further deliveries wait behind it */
+    bool is_inherited;  /* it belongs to the callback that forked this process */
     const struct evb_handling *handling; /* the innermost handler call (local/sub.h), or NULL */
     struct evb_deferred *deferred, **deferred_end;
     size_t deferred_count, deferred_bytes;
@@ -111,6 +112,8 @@ static inline void evb_callback_leave(struct evb_thread *thread)
 }
 
 bool evb_thread_in_callback(void);
+/* The handler call that forked this process, while this thread is inside it; else NULL. */
+const struct evb_handling *evb_thread_inherited_call(void);
 struct evb_thread *evb_thread_first(void); /* of all records, which `next` links */
 /* Counts this thread's references to an event that it has taken from a queue. */
 void evb_thread_count_pulled(const void *event, int change);

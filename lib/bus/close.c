@@ -29,8 +29,11 @@
 #include "bus/operation.h"
 #include "bus/rollback.h"
 #include "bus/subscribe.h"
+#include "config/url.h"
 #include "local/queue.h"
+#include "redis/conn/tls_library.h"
 #include <sched.h>
+#include <stdio.h>
 
 /* A worker's handler may have begun to wait for the loop just before that came to its end. */
 enum { REST_MS = 10 };
@@ -107,11 +110,38 @@ static void abandon_outboxes(struct evbus *bus)
                 evb_plural(kept, "it", "them"));
 }
 
+/* The events that would be lost if the process ended now. Of those in the outbox, a file omits only
+ * requests and replies, whose requester notices, and follow-ups whose input is redelivered. */
+static long long count_unsaved(struct evbus *bus)
+{
+    bool may_have_batches = atomic_load(&bus->account.reports.events) > 0;
+    long long batched = may_have_batches ? evbus_stat(bus, "batch_events") : 0;
+    bool has_file = evb_config_text(bus->config, EVB_CFG_OUTBOX_FILE)[0];
+    return has_file ? batched : batched + atomic_load(&bus->account.owed.events);
+}
+
+static bool has_lost_tls(const struct evbus *bus)
+{
+    return bus->wants_redis && evb_config_number(bus->config, EVB_CFG_TLS_ENABLED) &&
+           evb_tls_is_gone();
+}
+
+static int fail_without_tls(long long lost)
+{
+    return evb_fail(EVBUS_ETLS, "%lld %s not have reached Redis, because " EVB_TLS_GONE, lost,
+                    evb_plural(lost, "event may", "events may"));
+}
+
 /* CLOSED, whatever is left. On the loop. */
 static void finish(struct evbus *bus)
 {
     if (atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return;
+    long long lost = has_lost_tls(bus) ? count_unsaved(bus) : 0;
+    if (lost) {
+        evb_log_last_resort(&bus->log, EVB_TLS_GONE);
+        evb_log(&bus->log, EVBUS_LOG_WARNING, EVB_TLS_GONE);
+    }
     atomic_store(&bus->flights.closing, true);
     atomic_store(&bus->backpressure.ended, true);
     if (!evb_list_empty(&bus->deferred))
@@ -146,7 +176,7 @@ static void finish(struct evbus *bus)
     evb_log(&bus->log, EVBUS_LOG_INFO, "closed");
     evb_op_end_all(&bus->waiters, EVBUS_ECLOSED);
     close_features(bus, EVB_CLOSE_DROP);
-    evb_op_end_all(&bus->closers, 0);
+    evb_op_end_all(&bus->closers, lost ? fail_without_tls(lost) : 0);
     evb_bus_close_again(bus); /* who waits for a feature needs not wait any more */
 }
 
@@ -444,6 +474,15 @@ static void count_running_time(struct evb_closing *closing)
     closing->checked_ms = now_ms;
 }
 
+/* Without OpenSSL, no reply can arrive. Only local work is worth waiting for, and the steps do not
+ * reach it while events are unsent. */
+static bool waits_in_vain(struct evbus *bus)
+{
+    return has_lost_tls(bus) && (atomic_load(&bus->account.owed.events) > 0 ||
+                                 (atomic_load(&bus->account.reports.events) == 0 &&
+                                  handlers_are_idle(bus) && !evb_queues_any(bus, is_busy)));
+}
+
 /* Runs when closing begins, after evb_bus_close_again(), and at growing intervals in between. */
 static void steps_job(struct evb_job *job)
 {
@@ -452,6 +491,8 @@ static void steps_job(struct evb_job *job)
     count_running_time(closing);
     while (closing->step < EVB_COUNT(steps) && atomic_load(&bus->state) != EVB_BUS_CLOSED) {
         if (!steps[closing->step](bus)) {
+            if (closing->pause_ms > 0 && waits_in_vain(bus))
+                break;
             closing->pause_ms += closing->pause_ms < LOOK_MS;
             closing->paused = true;
             evb_timer_set(&closing->timer, closing->pause_ms);
@@ -643,6 +684,33 @@ void evb_bus_exit(struct evbus *bus, int timeout_ms)
     if (evb_bus_post(bus, &bus->exit_job))
         evbus_close(bus, EXIT_MS);
     evb_drops_flush(bus); /* a handler may be holding the loop */
+}
+
+/* Calls no log function of the program, whose state may have been destroyed. */
+static void report_unclosed(struct evb_ahead *ahead)
+{
+    struct evbus *bus = evb_container(ahead, struct evbus, ahead);
+    if (!bus->wants_redis || evb_url_is_memory(evb_config_text(bus->config, EVB_CFG_REDIS_PATH)))
+        return;
+    long long lost = count_unsaved(bus);
+    if (lost <= 0)
+        return;
+    char text[EVB_LOG_LINE];
+    snprintf(text, sizeof text,
+             "%lld %s unconfirmed when the process exited, and may not have reached Redis: let "
+             "evbus_close() finish before exiting",
+             lost, evb_plural(lost, "event was", "events were"));
+    const struct evb_log_target *target = atomic_load(&bus->log.target);
+    if (target && target->fn == evb_log_print)
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", text);
+    else
+        evb_log_last_resort(&bus->log, text);
+}
+
+/* The priority puts it after the destructors of a program that contains the library. */
+__attribute__((destructor(101))) static void report_at_exit(void)
+{
+    evb_ahead_try_each(report_unclosed);
 }
 
 void evb_bus_teardown(struct evbus *bus)

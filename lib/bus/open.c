@@ -7,6 +7,7 @@
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/json_write.h"
+#include "base/pin.h"
 #include "base/rand.h"
 #include "base/wait.h"
 #include "bus/acked.h"
@@ -32,6 +33,7 @@
 #include "config/option.h"
 #include "bus/simulate_bus.h"
 #include "config/url.h"
+#include "redis/conn/dns.h"
 #include "redis/conn/memory.h"
 #include <evbus_libevent.h>
 #include <stdio.h>
@@ -447,6 +449,13 @@ static bool uses_memory(const struct evbus *bus)
     return bus->wants_redis && evb_url_is_memory(text(bus, EVB_CFG_REDIS_PATH));
 }
 
+static bool may_look_up_names(const struct evbus *bus)
+{
+    if (text(bus, EVB_CFG_SENTINEL_HOSTS)[0] || uses_cluster(bus))
+        return true;
+    return !text(bus, EVB_CFG_REDIS_PATH)[0] && !evb_dns_is_numeric(text(bus, EVB_CFG_REDIS_HOST));
+}
+
 static int open_partitions(struct evbus *bus)
 {
     bus->hooks = (struct evb_redis_hooks){.state = on_redis_state,
@@ -462,7 +471,11 @@ static int open_partitions(struct evbus *bus)
     bus->account.full = (int)number(bus, EVB_CFG_OUTBOX_FULL);
     if (bus->backpressure.wait_ms && bus->account.full != EVB_FULL_OFF)
         bus->account.full = EVB_FULL_REJECT; /* nothing may evict what a publisher has waited for */
-    int error = open_cluster(bus);
+    if (bus->wants_redis && may_look_up_names(bus))
+        evb_pin_while_loading();
+    int error = bus->wants_redis ? evb_gate_check_hiredis() : 0;
+    if (error == 0)
+        error = open_cluster(bus);
     if (error == 0 && uses_memory(bus))
         error = evb_memory_open(text(bus, EVB_CFG_REDIS_PATH), &bus->log);
     if (error != 0)

@@ -91,12 +91,14 @@ bool evb_input_is_job(const void *bus, const evbus_event *event)
 int evb_cause_apply(evbus_event *event)
 {
     struct evb_thread *thread = evb_thread_known;
-    if (!thread || atomic_load(&event->frozen) || event->names_input)
+    if (atomic_load(&event->frozen) || event->names_input)
         return 0;
-    if (thread->handling) {
-        const evbus_event *handled = thread->handling->event;
-        return evb_event_is_cause(handled) ? evb_event_inherit(event, handled) : 0;
-    }
+    const struct evb_handling *call =
+        thread && thread->handling ? thread->handling : evb_thread_inherited_call();
+    if (call)
+        return evb_event_is_cause(call->event) ? evb_event_inherit(event, call->event) : 0;
+    if (!thread)
+        return 0;
     pthread_mutex_lock(&thread->pull_lock);
     const struct evb_pull *pull = newest(thread, NULL, has_cause);
     int rc = pull ? evb_event_inherit(event, pull->ids) : 0;

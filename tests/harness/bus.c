@@ -53,6 +53,8 @@ static evbus_config *config_for(struct server *server, va_list args)
     if (server->others[0]) {
         ck_assert_int_eq(evbus_config_set(config, "redis.url", server->url), 0);
         ck_assert_int_eq(evbus_config_set(config, "cluster.sharding", "no"), 0);
+    } else if (getenv("EVB_TEST_TLS")) {
+        ck_assert_int_eq(evbus_config_set(config, "redis.url", server_url(server)), 0);
     } else {
         ck_assert_int_eq(evbus_config_set(config, "redis.path", server->socket), 0);
     }

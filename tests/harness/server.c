@@ -172,6 +172,8 @@ static void write_cluster(struct server *const nodes[3], const int buses[3], int
 
 struct server *server_plan(bool tcp, const char *lines)
 {
+    if (getenv("EVB_TEST_TLS"))
+        return server_plan_named(tcp, lines);
     if (!is_unsharded() || (lines && strstr(lines, "cluster-enabled")))
         return plan(tcp, lines);
     struct server *nodes[] = {plan(true, NULL), plan(true, NULL), plan(true, NULL)};
@@ -185,9 +187,9 @@ struct server *server_plan(bool tcp, const char *lines)
     return server;
 }
 
-struct server *server_plan_tls(const struct cert *cert, const char *ca_file, const char *lines)
+static void add_tls(struct server *server, const struct cert *cert, const char *ca_file,
+                    const char *lines)
 {
-    struct server *server = plan(false, NULL);
     char *all = NULL;
     server->tls_port = server_free_port();
     ck_assert_int_gt(asprintf(&all,
@@ -197,7 +199,29 @@ struct server *server_plan_tls(const struct cert *cert, const char *ca_file, con
                      0);
     write_config(server, all);
     free(all);
+}
+
+struct server *server_plan_tls(const struct cert *cert, const char *ca_file, const char *lines)
+{
+    struct server *server = plan(false, NULL);
+    add_tls(server, cert, ca_file, lines);
     return server;
+}
+
+struct server *server_plan_named(bool tcp, const char *lines)
+{
+    struct server *server = plan(tcp, NULL);
+    struct cert_wish wish = {.name = "localhost", .alt = "DNS:localhost,IP:127.0.0.1"};
+    server->cert = cert_make(strrchr(server->folder, '/') + 1, wish);
+    add_tls(server, &server->cert, server->cert.cert, lines);
+    snprintf(server->named_url, sizeof server->named_url, "rediss://localhost:%d?ssl_ca_certs=%s",
+             server->tls_port, server->cert.cert);
+    return server;
+}
+
+const char *server_url(const struct server *server)
+{
+    return getenv("EVB_TEST_TLS") && server->named_url[0] ? server->named_url : server->url;
 }
 
 void server_launch(struct server *server)

@@ -6,6 +6,8 @@
  * EVB_TEST_ACL: rules of the access list that are all that the tests' user may do. A command that
  * was denied ends the test in server_free().
  *
+ * EVB_TEST_TLS: every server is one of server_plan_named(), and buses use its `named_url`.
+ *
  * EVB_TEST_UNSHARDED: the server is one of three masters of a Cluster: the one with the keys of a
  * bus with cluster.sharding=no. Commands follow MOVED, and server_stop() suspends all three.
  */
@@ -22,6 +24,8 @@ struct server {
     char folder[80], socket[100], config[100];
     bool sentinel;             /* it runs as a Sentinel; to be set before it runs */
     char url[120];             /* for redis.url, with server_sharding() */
+    char named_url[200];       /* of server_plan_named(): rediss://localhost, with its CA */
+    struct cert cert;          /* and its self-signed certificate */
     struct server *others[2];  /* owned: the other masters of its Cluster; NULL: it has none */
     struct redisContext *busy; /* runs a script that does not end; NULL: nobody does */
 };
@@ -34,6 +38,10 @@ struct server *server_plan(bool tcp,
 /* The same, with TLS instead of plain TCP; `ca_file` is whom it trusts, if lines make it ask
  * clients for a certificate. */
 struct server *server_plan_tls(const struct cert *cert, const char *ca_file, const char *lines);
+/* server_plan() with a TLS port too, and a certificate for localhost and 127.0.0.1. */
+struct server *server_plan_named(bool tcp, const char *lines);
+const char *server_url(const struct server *server); /* `url`; with EVB_TEST_TLS, `named_url` */
+
 int server_free_port(void);                /* of 127.0.0.1 */
 void server_run(struct server *server);    /* starts on the same address; returns when it answers */
 void server_launch(struct server *server); /* starts, does not wait */

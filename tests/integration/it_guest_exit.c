@@ -16,7 +16,7 @@
 enum { SOON = 10000, STATUS = 7, PUBLISHERS = 2, CHILD_SECONDS = 40 };
 
 static struct {
-    char socket[128], port[16], ca[128]; /* port "": the socket */
+    char url[200], port[16], ca[128];    /* port "": the URL */
     evbus *bus, *process;                /* one of the child's own, and evbus_default() */
     evbus_sub *subs[4];
     evbus_event *event;
@@ -76,7 +76,7 @@ static bool get_going(void)
         setenv("EVBUS_TLS_ENABLED", "yes", 1);
         setenv("EVBUS_TLS_CA_FILE", guest.ca, 1);
     } else {
-        setenv("EVBUS_REDIS_PATH", guest.socket, 1);
+        setenv("EVBUS_REDIS_URL", guest.url, 1);
     }
     evbus_config *config = evbus_config_new();
     evbus_config_load_env(config, NULL);
@@ -125,7 +125,7 @@ static void end_at(enum place place, intptr_t how)
 
 static void become_guest(struct server *server)
 {
-    snprintf(guest.socket, sizeof guest.socket, "%s", server->socket);
+    snprintf(guest.url, sizeof guest.url, "%s", server_url(server));
     server->pid = 0; /* what exit() calls must not kill it */
     signal(SIGALRM, SIG_DFL);
     alarm(CHILD_SECONDS); /* who hangs is killed */
@@ -218,10 +218,10 @@ END_TEST
 
 /* ---- main() returns ---- */
 
-/* This program once more, as "<program> return SOCKET". */
-static int return_from_main(const char *socket)
+/* This program once more, as "<program> return URL". */
+static int return_from_main(const char *url)
 {
-    snprintf(guest.socket, sizeof guest.socket, "%s", socket);
+    snprintf(guest.url, sizeof guest.url, "%s", url);
     alarm(CHILD_SECONDS);
     /* The publishers can fill an outbox, and by default the bus reports that on standard error. */
     setenv("EVBUS_LOG_STDERR", "no", 1);
@@ -232,7 +232,8 @@ START_TEST(main_returns)
 {
     struct server *server = server_start(NULL);
     for (int i = 0; i < 5; i++) {
-        char *argv[] = {(char *)"/proc/self/exe", (char *)"return", server->socket, NULL};
+        char *argv[] = {(char *)"/proc/self/exe", (char *)"return", (char *)server_url(server),
+                        NULL};
         struct program *program = program_start(NULL, argv);
         ck_assert_msg(program_end(program) == STATUS, "status %d: %s", program->status,
                       program->err);

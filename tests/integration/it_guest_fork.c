@@ -154,7 +154,7 @@ static int live_on(int round)
     NEED(evbus_unsubscribe(loop_sub) == 0 && evbus_unsubscribe(inline_sub) == 0);
     if (round % 8 == 0) { /* and one on the parent's Redis */
         evbus_config *config = patient_config();
-        evbus_config_set(config, "redis.path", parent.server->socket);
+        evbus_config_set(config, "redis.url", server_url(parent.server));
         evbus *other = evbus_open(config);
         evbus_config_free(config);
         NEED(other && evbus_wait_connected(other, SOON) == 0);

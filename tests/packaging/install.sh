@@ -447,7 +447,7 @@ check 'another version of hiredis rebuilds once' follows_hiredis
 check 'no warning without optimization' compiles CFLAGS=-O0 CPPFLAGS=
 check 'fortification from CPPFLAGS' respects 1 CFLAGS=-O2 CPPFLAGS=-D_FORTIFY_SOURCE=1
 check 'fortification from CFLAGS' respects 2 CFLAGS='-O2 -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2' CPPFLAGS=
-check 'a host with a json_object() of its own' stands_beside 'silent {' "$B"
+check 'a host with a json_object() of its own' stands_beside 'silent -' "$B"
 if [ -e "$(pkg-config --variable=libdir hiredis)/libhiredis.a" ] || $CC -print-file-name=libhiredis.a | grep -q /; then
     check 'HIREDIS=static: a host with functions of hiredis' hides_hiredis
 else

@@ -2,11 +2,12 @@
 #include "redis/conn/dns.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/ending.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/pin.h"
 #include "base/thread.h"
 #include <arpa/inet.h>
-#include <dlfcn.h>
 #include <errno.h>
 #include <evbus.h>
 #include <netdb.h>
@@ -47,7 +48,6 @@ struct evb_lookup {
 };
 
 static atomic_int abandoned_count;
-static pthread_key_t pin; /* a handle of the library itself, closed when the thread has ended */
 
 /* The child process has no lookup threads. */
 static void forked(void)
@@ -57,14 +57,7 @@ static void forked(void)
 
 __attribute__((constructor)) static void dns_load(void)
 {
-    void (*close_it)(void) = (void (*)(void))dlclose; /* its result does not matter */
-    pthread_key_create(&pin, (void (*)(void *))close_it);
     pthread_atfork(NULL, NULL, forked);
-}
-
-__attribute__((destructor)) static void dns_unload(void)
-{
-    pthread_key_delete(pin);
 }
 
 static void lookup_unref(struct evb_lookup *lookup)
@@ -76,18 +69,6 @@ static void lookup_unref(struct evb_lookup *lookup)
 }
 
 /* ---- on the lookup's thread ---- */
-
-/* A plugin that contains this library may be unloaded during a lookup, so the thread holds a handle
- * that keeps the code mapped. The system closes the handle at thread exit, when no code of this
- * library is left to run. */
-static void pin_code(void)
-{
-    Dl_info here;
-    void *self =
-        dladdr(&abandoned_count, &here) ? dlopen(here.dli_fname, RTLD_LAZY | RTLD_NOLOAD) : NULL;
-    if (self && pthread_setspecific(pin, self) != 0)
-        dlclose(self);
-}
 
 static bool to_address(const struct addrinfo *info, int port, struct evb_address *out)
 {
@@ -139,9 +120,11 @@ static void post_answer(struct evb_lookup *lookup, struct evb_loop *loop)
 static void *lookup_main(void *arg)
 {
     struct evb_lookup *lookup = arg;
-    pin_code();
+    evb_pin_take();
     atomic_store(&lookup->begun, true);
+    evb_ending_begin_lookup();
     look_up(lookup);
+    evb_ending_end_lookup();
     pthread_mutex_lock(&lookup->lock);
     lookup->answered = true;
     if (lookup->abandoned)
@@ -150,6 +133,7 @@ static void *lookup_main(void *arg)
         post_answer(lookup, lookup->loop);
     pthread_mutex_unlock(&lookup->lock);
     lookup_unref(lookup);
+    evb_pin_release_at_thread_exit();
     return NULL;
 }
 
@@ -216,10 +200,15 @@ static int lookup_start(struct evb_lookup *lookup)
     int rc = pthread_attr_init(&attributes);
     if (rc != 0)
         return rc;
-    pthread_attr_setstacksize(&attributes, STACK_BYTES);
+    /* glibc takes thread-local data from the stack, and its default size always covers them. */
+    size_t default_bytes = 0;
+    pthread_attr_getstacksize(&attributes, &default_bytes);
+    pthread_attr_setstacksize(&attributes, default_bytes + STACK_BYTES);
     rc = evb_thread_start(&thread, &attributes, "evbus-resolver", lookup_main, lookup);
     pthread_attr_destroy(&attributes);
-    if (rc == 0)
+    if (rc == 0 && evb_pin_is_too_late())
+        pthread_join(thread, NULL); /* it must not outlive the plugin's destructor */
+    else if (rc == 0)
         pthread_detach(thread);
     return rc;
 }
@@ -278,7 +267,7 @@ void evb_dns_stop(struct evb_dns *dns)
 }
 
 /* Waits until the lookup thread has pinned the library's code. The wait is bounded: in a plugin's
- * constructor or destructor, the calling thread holds the loader's lock, which pin_code() needs. */
+ * constructor or destructor, the calling thread holds the loader's lock, which pinning needs. */
 static void await_begin(const struct evb_lookup *lookup)
 {
     int64_t until_ms = evb_clock_mono_ms() + PIN_MS;

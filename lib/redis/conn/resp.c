@@ -3,7 +3,9 @@
  * test_resp_hiredis.c checks one by one. Loop only. */
 #include "redis/conn/resp.h"
 #include "base/alloc.h"
+#include "base/err.h"
 #include "base/list.h"
+#include <evbus.h>
 #include <hiredis/hiredis.h>
 #include <stdlib.h>
 #include <string.h>
@@ -342,6 +344,36 @@ bool evb_gate_line(struct evb_gate *gate, const redisReader *reader)
         memmem(reader->buf + reader->pos, LINE_MOST, "\r\n", 2))
         return true;
     return refuse(gate, names[type]);
+}
+
+/* Each layout of the reader has `fn` at another offset. The search ends where it finds that field,
+ * because another version's reader may be smaller. */
+static bool has_our_layout(const redisReader *reader)
+{
+    const redisReplyObjectFunctions *ours = &functions;
+    for (size_t at = offsetof(redisReader, buf); at <= offsetof(redisReader, fn);
+         at += sizeof(void *))
+        if (memcmp((const char *)reader + at, &ours, sizeof(void *)) == 0)
+            return at == offsetof(redisReader, fn);
+    return false;
+}
+
+int evb_gate_check_hiredis(void)
+{
+    static const char remedy[] = "use a libevbus.so that was built with \"make HIREDIS=static\"";
+    redisReader *reader = redisReaderCreateWithFunctions(&functions);
+    if (!reader)
+        return evb_fail(EVBUS_ENOMEM,
+                        "out of memory in hiredis; if the program replaces its functions, %s",
+                        remedy);
+    bool fits = has_our_layout(reader);
+    redisReaderFree(reader);
+    if (fits)
+        return 0;
+    return evb_fail(EVBUS_ENOTSUP,
+                    "the program's hiredis is incompatible with hiredis %d.%d, for which libevbus "
+                    "was built: build both with the same version, or %s",
+                    HIREDIS_MAJOR, HIREDIS_MINOR, remedy);
 }
 
 redisReader *evb_gate_reader_new(struct evb_gate *gate)

@@ -63,6 +63,9 @@ struct evb_gate {
 extern const char evb_gate_no_memory[]; /* gate.error when no frame is to blame */
 void evb_gate_init(struct evb_gate *gate, size_t max_bytes);
 void evb_gate_fini(struct evb_gate *gate);
+/* A program's own hiredis overrides ours. 0 if it is compatible, else an error with its message.
+ * Any thread. */
+int evb_gate_check_hiredis(void);
 struct redisReader *evb_gate_reader_new(struct evb_gate *gate); /* NULL: out of memory */
 void evb_gate_reader_free(struct redisReader *reader);
 /* Parses up to EVB_INTAKE bytes. False: handle() returned false, or gate.error is set. */

@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/platform.h"
+#include "redis/conn/tls_library.h"
 #include <errno.h>
 #include <evbus.h>
 #include <openssl/err.h>
@@ -16,7 +17,6 @@
 #include <sys/socket.h>
 
 #define NAME_ROOT "name the root CA in tls.ca.file"
-#define TOO_LATE  "the process is exiting"
 
 /* ---- the socket below: OpenSSL's own would raise SIGPIPE ---- */
 
@@ -62,10 +62,6 @@ static long socket_control(BIO *bio, int command, long number, void *pointer)
 
 static void prepare(void)
 {
-    /* What OpenSSL clears away at exit is not needed by the loops any more: either it clears
-     * nothing, or, where the host has started it before, our gate is shut before. */
-    OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL);
-    evb_ending_register(NULL);
     method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "evbus socket");
     if (!method)
         return;
@@ -227,7 +223,8 @@ static int fail_io(struct evb_io *io, SSL *ssl, int result)
 static bool must_wait(SSL *ssl, int result)
 {
     int kind = SSL_get_error(ssl, result);
-    return kind == SSL_ERROR_WANT_READ || kind == SSL_ERROR_WANT_WRITE;
+    return kind == SSL_ERROR_WANT_READ || kind == SSL_ERROR_WANT_WRITE ||
+           evb_tls_cleanup_has_begun();
 }
 
 /* Once the process ends these two do as if nothing could be done now: what a failure would free is
@@ -235,7 +232,7 @@ static bool must_wait(SSL *ssl, int result)
 ssize_t evb_tls_read(struct evb_io *io, char *bytes, size_t room)
 {
     SSL *ssl = io->ssl;
-    if (!evb_ending_enter())
+    if (!evb_tls_enter())
         return 0;
     ERR_clear_error();
     ssize_t n = SSL_read(ssl, bytes, (int)room);
@@ -272,19 +269,30 @@ static ssize_t write_records(struct evb_io *io, const char *bytes, size_t length
 
 ssize_t evb_tls_write(struct evb_io *io, const char *bytes, size_t length)
 {
-    if (!evb_ending_enter())
+    if (!evb_tls_enter())
         return 0;
     ssize_t n = write_records(io, bytes, length);
     evb_ending_leave();
     return n;
 }
 
+/* A connection cannot be freed after OpenSSL's cleanup, and the program's leak checker runs
+ * later. */
+static void keep_reachable(SSL *ssl)
+{
+    static SSL *volatile unfreed[64];
+    static atomic_uint unfreed_count;
+    unfreed[atomic_fetch_add(&unfreed_count, 1) % EVB_COUNT(unfreed)] = ssl;
+}
+
 void evb_tls_detach(struct evb_io *io, bool bye)
 {
     SSL *ssl = io->ssl;
     io->ssl = NULL;
-    if (!evb_ending_enter())
+    if (!evb_tls_enter()) {
+        keep_reachable(ssl);
         return;
+    }
     if (bye)
         SSL_shutdown(ssl);
     ERR_clear_error();
@@ -359,8 +367,8 @@ static int attach(const struct evb_tls *tls, struct evb_io *io)
 
 int evb_tls_attach(const struct evb_tls *tls, struct evb_io *io)
 {
-    if (!evb_ending_enter())
-        return evb_fail(EVBUS_ECLOSED, TOO_LATE);
+    if (!evb_tls_enter())
+        return evb_fail(EVBUS_ETLS, EVB_TLS_GONE);
     int rc = attach(tls, io);
     evb_ending_leave();
     return rc;
@@ -369,7 +377,7 @@ int evb_tls_attach(const struct evb_tls *tls, struct evb_io *io)
 int evb_tls_handshake(struct evb_io *io, char *why, size_t room)
 {
     SSL *ssl = io->ssl;
-    if (!evb_ending_enter())
+    if (!evb_tls_enter())
         return 0;
     ERR_clear_error();
     int rc = SSL_do_handshake(ssl);
@@ -389,20 +397,11 @@ int evb_tls_handshake(struct evb_io *io, char *why, size_t room)
 
 /* ---- the context ---- */
 
-/* A key with a passphrase must not make the library ask the terminal for it. */
-static int no_passphrase(char *out, int room, int writing, void *user)
-{
-    (void)out;
-    (void)room;
-    (void)writing;
-    (void)user;
-    return -1;
-}
-
 static SSL_CTX *make_context(const struct evb_tls_settings *set)
 {
     static const int versions[] = {[EVB_TLS_1_2] = TLS1_2_VERSION, [EVB_TLS_1_3] = TLS1_3_VERSION};
-    SSL_CTX *context = SSL_CTX_new(TLS_client_method());
+    pthread_once(&method_once, prepare);
+    SSL_CTX *context = method ? SSL_CTX_new(TLS_client_method()) : NULL;
     if (!context)
         return NULL;
     SSL_CTX_set_min_proto_version(context, versions[set->min_version]);
@@ -411,7 +410,6 @@ static SSL_CTX *make_context(const struct evb_tls_settings *set)
                                   SSL_MODE_RELEASE_BUFFERS);
     SSL_CTX_set_verify(context, set->verify == EVB_TLS_NONE ? SSL_VERIFY_NONE : SSL_VERIFY_PEER,
                        on_verdict);
-    SSL_CTX_set_default_passwd_cb(context, no_passphrase);
     return context;
 }
 
@@ -419,23 +417,18 @@ int evb_tls_load(struct evb_tls *tls, struct evb_log *log)
 {
     if (!tls->set.enabled)
         return 0;
-    pthread_once(&method_once, prepare);
     if (tls->set.verify == EVB_TLS_NONE && tls->context) /* at each attempt, not when opened */
         evb_log(log, EVBUS_LOG_WARNING,
                 "redis: tls.verify=none: the server's identity is not checked, so an attacker on "
                 "the network can read the password and all events");
-    if (!evb_ending_enter())
-        return evb_fail(EVBUS_ECLOSED, TOO_LATE);
-    int rc = method ? evb_tls_files_load(tls, make_context, log) : evb_fail_memory();
-    evb_ending_leave();
-    return rc;
+    return evb_tls_files_load(tls, make_context, log);
 }
 
 void evb_tls_fini(struct evb_tls *tls)
 {
     evb_free(tls->bundle);
     tls->bundle = NULL;
-    if (!tls->context || !evb_ending_enter())
+    if (!tls->context || !evb_tls_enter())
         return;
     SSL_CTX_free(tls->context);
     tls->context = NULL;

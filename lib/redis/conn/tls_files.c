@@ -1,8 +1,11 @@
 /* tls_files.c - loads and reloads certificates. On the opening thread, then on the loop. */
 #include "redis/conn/tls_files.h"
 #include "base/alloc.h"
+#include "base/ending.h"
 #include "base/err.h"
 #include "base/platform.h"
+#include "redis/conn/tls_library.h"
+#include "redis/conn/tls_pem.h"
 #include <dirent.h>
 #include <errno.h>
 #include <evbus.h>
@@ -16,16 +19,12 @@
 
 #define SYSTEM_TRUST "the system's trusted certificates"
 
-/* Fills one part of a new context. 0, or an error with its message. */
-typedef int (*fill_fn)(SSL_CTX *context, const struct evb_tls *tls);
+struct contents { /* of the files that a new context needs */
+    struct evb_pem ca, cert, key;
+};
 
-static int file_fail(const char *key, const char *path)
-{
-    unsigned long first = ERR_peek_error(), last = ERR_peek_last_error();
-    const char *reason = ERR_SYSTEM_ERROR(first) ? evb_errno_text(ERR_GET_REASON(first))
-                                                 : ERR_reason_error_string(last);
-    return evb_fail(EVBUS_ETLS, "%s: %s: %s", key, path, reason ? reason : "not usable");
-}
+/* The parts of a new context that come from files. The others come from the old context. */
+enum { NEW_TRUST = 1, NEW_CERT = 2, NEW_KEY = 4 };
 
 /* Opening a FIFO again would block the loop, and /dev/fd/N may be another file by now. */
 static bool is_spent(const struct evb_tls *tls, const struct stat *seen)
@@ -33,9 +32,12 @@ static bool is_spent(const struct evb_tls *tls, const struct stat *seen)
     return tls->context && S_ISFIFO(seen->st_mode);
 }
 
-static int pipe_fail(const char *key, const char *path)
+static int read_file(const struct evb_tls *tls, const struct stat *seen, struct evb_pem *pem,
+                     const char *setting, const char *path)
 {
-    return evb_fail(EVBUS_ETLS, "%s: %s: a pipe is read only once", key, path);
+    if (is_spent(tls, seen))
+        return evb_fail(EVBUS_ETLS, "%s: %s: a pipe is read only once", setting, path);
+    return evb_pem_read(pem, setting, path);
 }
 
 /* ---- the trusted CAs ---- */
@@ -49,16 +51,6 @@ static int find_bundle(struct evb_tls *tls)
     const char *path = OPENSSL_issetugid() ? NULL : getenv(X509_get_default_cert_file_env());
     tls->bundle = evb_strdup(path ? path : X509_get_default_cert_file());
     return tls->bundle ? 0 : evb_fail_memory();
-}
-
-/* A system may have only a directory, so at first the bundle is optional. */
-static int load_system_trust(SSL_CTX *context, const struct evb_tls *tls)
-{
-    bool loaded = !tls->context ? SSL_CTX_set_default_verify_paths(context) == 1
-                                : SSL_CTX_load_verify_file(context, tls->bundle) == 1 &&
-                                      SSL_CTX_set_default_verify_dir(context) == 1 &&
-                                      SSL_CTX_set_default_verify_store(context) == 1;
-    return loaded ? 0 : file_fail(SYSTEM_TRUST, tls->bundle);
 }
 
 /* OpenSSL reads a directory's certificates only when it needs them, and ignores errors. Returns
@@ -81,26 +73,44 @@ static int check_directory(const char *path)
     return error;
 }
 
-static int load_trust(SSL_CTX *context, const struct evb_tls *tls)
+/* A system may have only a directory, so at first the bundle is optional. */
+static bool needs_ca_file(const struct evb_tls *tls)
+{
+    return !tls->bundle || tls->context;
+}
+
+static int read_trust(const struct evb_tls *tls, struct evb_pem *ca)
 {
     const struct evb_tls_settings *set = &tls->set;
+    int rc = 0;
     if (tls->bundle)
-        return load_system_trust(context, tls);
-    if (is_spent(tls, &tls->trust.seen[0]))
-        return pipe_fail("tls.ca.file", set->ca_file);
-    if (set->ca_file[0] && SSL_CTX_load_verify_file(context, set->ca_file) != 1)
-        return file_fail("tls.ca.file", set->ca_file);
-    if (!set->ca_dir[0])
+        rc = read_file(tls, &tls->trust.seen[0], ca, SYSTEM_TRUST, tls->bundle);
+    else if (set->ca_file[0])
+        rc = read_file(tls, &tls->trust.seen[0], ca, "tls.ca.file", set->ca_file);
+    if (rc == EVBUS_ETLS && !needs_ca_file(tls))
         return 0;
+    if (rc != 0 || !set->ca_dir[0])
+        return rc;
     if (access(set->ca_dir, R_OK | X_OK) != 0)
         return evb_fail(EVBUS_ETLS, "tls.ca.dir: %s: %s", set->ca_dir, evb_errno_text(errno));
     int error = tls->context ? check_directory(set->ca_dir) : 0;
     if (error && !(error == ENOENT && set->ca_file[0]))
         return evb_fail(EVBUS_ETLS, "tls.ca.dir: %s: cannot read its certificates: %s", set->ca_dir,
                         evb_errno_text(error));
-    return SSL_CTX_load_verify_dir(context, set->ca_dir) == 1
-               ? 0
-               : file_fail("tls.ca.dir", set->ca_dir);
+    return 0;
+}
+
+static int load_trust(SSL_CTX *context, const struct evb_tls *tls, const struct evb_pem *ca)
+{
+    int rc = ca->bytes ? evb_pem_use_trust(ca, context) : 0;
+    if (rc != 0 && needs_ca_file(tls))
+        return rc;
+    if (tls->bundle && (SSL_CTX_set_default_verify_dir(context) != 1 ||
+                        SSL_CTX_set_default_verify_store(context) != 1))
+        return evb_fail_memory();
+    if (tls->set.ca_dir[0] && SSL_CTX_load_verify_dir(context, tls->set.ca_dir) != 1)
+        return evb_fail_memory();
+    return 0;
 }
 
 static int copy_trust(SSL_CTX *context, const struct evb_tls *tls)
@@ -111,47 +121,20 @@ static int copy_trust(SSL_CTX *context, const struct evb_tls *tls)
 
 /* ---- the client certificate ---- */
 
-static int load_key(SSL_CTX *context, const struct evb_tls *tls)
+/* Without a new key, it takes the old one: a certificate is often renewed for the same key. */
+static int load_own(SSL_CTX *context, const struct evb_tls *tls, const struct contents *files)
 {
-    const struct evb_tls_settings *set = &tls->set;
-    if (is_spent(tls, &tls->own.seen[1]))
-        return pipe_fail("tls.key.file", set->key_file);
-    /* Loading compares the key only with a certificate of the same algorithm. */
-    bool loaded = SSL_CTX_use_PrivateKey_file(context, set->key_file, SSL_FILETYPE_PEM) == 1;
-    if (loaded && SSL_CTX_check_private_key(context) == 1)
+    if (!files->cert.bytes)
         return 0;
-    if (loaded || ERR_GET_REASON(ERR_peek_last_error()) == X509_R_KEY_VALUES_MISMATCH)
-        return evb_fail(EVBUS_ETLS, "tls.key.file: %s is not the key of tls.cert.file %s",
-                        set->key_file, set->cert_file);
-    return file_fail("tls.key.file", set->key_file);
-}
-
-static int load_certificate(SSL_CTX *context, const struct evb_tls *tls)
-{
-    const char *path = tls->set.cert_file;
-    if (is_spent(tls, &tls->own.seen[0]))
-        return pipe_fail("tls.cert.file", path);
-    return SSL_CTX_use_certificate_chain_file(context, path) == 1
-               ? 0
-               : file_fail("tls.cert.file", path);
-}
-
-static int load_own(SSL_CTX *context, const struct evb_tls *tls)
-{
-    if (!tls->set.cert_file[0])
-        return 0;
-    int rc = load_certificate(context, tls);
-    return rc == 0 ? load_key(context, tls) : rc;
-}
-
-/* A certificate is often renewed for the same key. */
-static int load_own_with_old_key(SSL_CTX *context, const struct evb_tls *tls)
-{
-    int rc = load_certificate(context, tls);
-    if (rc == 0 && (SSL_CTX_use_PrivateKey(context, SSL_CTX_get0_privatekey(tls->context)) != 1 ||
-                    SSL_CTX_check_private_key(context) != 1))
-        return file_fail("tls.cert.file", tls->set.cert_file);
-    return rc;
+    int rc = evb_pem_use_chain(&files->cert, context);
+    if (rc != 0)
+        return rc;
+    if (files->key.bytes)
+        return evb_pem_use_key(&files->key, context, files->cert.path);
+    if (SSL_CTX_use_PrivateKey(context, SSL_CTX_get0_privatekey(tls->context)) != 1 ||
+        SSL_CTX_check_private_key(context) != 1)
+        return evb_fail(EVBUS_ETLS, "tls.cert.file: %s is for another key", files->cert.path);
+    return 0;
 }
 
 static int copy_own(SSL_CTX *context, const struct evb_tls *tls)
@@ -184,17 +167,40 @@ static void look(const struct evb_tls *tls, struct evb_tls_watch *watch, const c
     }
 }
 
-/* Replaces the context, unless a part fails. */
-static int rebuild(struct evb_tls *tls, evb_tls_context_fn make, fill_fn trust, fill_fn own)
+static int replace_context(struct evb_tls *tls, evb_tls_context_fn make, int parts,
+                           const struct contents *files)
 {
+    if (!evb_tls_enter())
+        return evb_fail(EVBUS_ETLS, EVB_TLS_GONE);
     SSL_CTX *context = make(&tls->set);
-    int rc = context ? trust(context, tls) : evb_fail_memory();
+    int rc = context ? 0 : evb_fail_memory();
     if (rc == 0)
-        rc = own(context, tls);
+        rc = parts & NEW_TRUST ? load_trust(context, tls, &files->ca) : copy_trust(context, tls);
+    if (rc == 0)
+        rc = parts & NEW_CERT ? load_own(context, tls, files) : copy_own(context, tls);
     ERR_clear_error();
     SSL_CTX_free(rc == 0 ? tls->context : context);
     if (rc == 0)
         tls->context = context;
+    evb_ending_leave();
+    return rc;
+}
+
+/* Replaces the context, unless a part fails. */
+static int rebuild(struct evb_tls *tls, evb_tls_context_fn make, int parts)
+{
+    const struct evb_tls_settings *set = &tls->set;
+    struct contents files = {0};
+    int rc = parts & NEW_TRUST ? read_trust(tls, &files.ca) : 0;
+    if (rc == 0 && parts & NEW_CERT && set->cert_file[0])
+        rc = read_file(tls, &tls->own.seen[0], &files.cert, "tls.cert.file", set->cert_file);
+    if (rc == 0 && parts & NEW_KEY && set->cert_file[0])
+        rc = read_file(tls, &tls->own.seen[1], &files.key, "tls.key.file", set->key_file);
+    if (rc == 0)
+        rc = replace_context(tls, make, parts, &files);
+    evb_pem_fini(&files.ca);
+    evb_pem_fini(&files.cert);
+    evb_pem_fini(&files.key);
     return rc;
 }
 
@@ -202,15 +208,15 @@ static int rebuild(struct evb_tls *tls, evb_tls_context_fn make, fill_fn trust, 
 static void reload(struct evb_tls *tls, evb_tls_context_fn make, struct evb_log *log)
 {
     char why[512];
-    tls->trust.due = tls->trust.due && rebuild(tls, make, load_trust, copy_own) != 0;
+    tls->trust.due = tls->trust.due && rebuild(tls, make, NEW_TRUST) != 0;
     if (tls->trust.due)
         evb_log(log, EVBUS_LOG_WARNING, "redis: %s: the previous certificates stay in use",
                 evbus_last_error());
-    tls->own.due = tls->own.due && rebuild(tls, make, copy_trust, load_own) != 0;
+    tls->own.due = tls->own.due && rebuild(tls, make, NEW_CERT | NEW_KEY) != 0;
     if (!tls->own.due)
         return;
     snprintf(why, sizeof why, "%s", evbus_last_error());
-    bool renewed = rebuild(tls, make, copy_trust, load_own_with_old_key) == 0;
+    bool renewed = rebuild(tls, make, NEW_CERT) == 0;
     evb_log(log, EVBUS_LOG_WARNING, "redis: %s: the previous %s in use", why,
             renewed ? "key stays" : "certificates stay");
 }
@@ -227,5 +233,5 @@ int evb_tls_files_load(struct evb_tls *tls, evb_tls_context_fn make, struct evb_
         return 0;
     }
     tls->trust.due = tls->own.due = false;
-    return rebuild(tls, make, load_trust, load_own);
+    return rebuild(tls, make, NEW_TRUST | NEW_CERT | NEW_KEY);
 }

@@ -34,7 +34,7 @@ struct evb_tls {                 /* starts zeroed, except for `set` */
     struct evb_tls_watch own;    /* the certificate and its key */
 };
 
-/* Makes a context without certificates. NULL: no memory. */
+/* Makes a context without certificates, inside the gate of ending.h. NULL: no memory. */
 typedef struct ssl_ctx_st *(*evb_tls_context_fn)(const struct evb_tls_settings *set);
 
 /* Sets or replaces tls->context. Only the first call can fail, with EVBUS_ETLS or EVBUS_ENOMEM and

@@ -55,6 +55,7 @@ static void become_guest(void)
     pthread_t threads[3];
     alarm(30);
     atexit(clear_away);
+    atexit(evb_ending_shut);
     if (!evb_ending_register(call_first) || !evb_ending_register(NULL))
         _exit(BAD);
     for (int i = 0; i < 3; i++)

@@ -1,0 +1,74 @@
+/*
+ * tls_library.c - OpenSSL's lifetime. If this library starts OpenSSL, it is never cleaned up. If
+ * the program has started it, an exit hook cleans it up, and the gate is shut only then, so that
+ * all earlier hooks can close their buses. Any thread.
+ */
+#include "redis/conn/tls_library.h"
+#include "base/ending.h"
+#include "base/pin.h"
+#include "base/platform.h"
+#include <openssl/ssl.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+
+static pthread_once_t once = PTHREAD_ONCE_INIT;
+static atomic_bool is_watching;
+
+bool evb_tls_cleanup_has_begun(void)
+{
+    return OPENSSL_init_crypto(0, NULL) != 1;
+}
+
+static void watch_cleanup(void)
+{
+    atomic_store(&is_watching,
+                 !evb_tls_cleanup_has_begun() && OPENSSL_atexit(evb_ending_shut) == 1);
+}
+
+/* OPENSSL_atexit() cannot be undone, so a plugin calls it only when the process exits. dlclose()
+ * runs this hook too, but after the plugin's destructors. */
+static void watch_cleanup_at_exit(void)
+{
+    if (evb_pin_is_too_late())
+        return;
+    evb_pin_take();
+    watch_cleanup();
+}
+
+/* The priority puts it after the plugin's own destructors. */
+__attribute__((destructor(101))) static void tls_unload(void)
+{
+    if (evb_pin_is_too_late() && !atomic_load(&is_watching))
+        evb_ending_shut();
+}
+
+static void start(void)
+{
+    OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL);
+    evb_ending_register(NULL); /* evbus_default() closes before OpenSSL's exit hook */
+    if (evb_platform_is_unloadable())
+        atexit(watch_cleanup_at_exit);
+    else
+        watch_cleanup();
+}
+
+bool evb_tls_enter(void)
+{
+    if (!evb_ending_enter())
+        return false;
+    pthread_once(&once, start);
+    if (evb_tls_cleanup_has_begun()) {
+        evb_ending_leave();
+        return false;
+    }
+    evb_ending_at_thread_end(OPENSSL_thread_stop);
+    return true;
+}
+
+bool evb_tls_is_gone(void)
+{
+    if (!evb_tls_enter())
+        return true;
+    evb_ending_leave();
+    return false;
+}

@@ -1,0 +1,211 @@
+/* tls_pem.c - certificates and keys from a file's contents. Any thread. */
+#include "redis/conn/tls_pem.h"
+#include "base/alloc.h"
+#include "base/err.h"
+#include "base/platform.h"
+#include <errno.h>
+#include <evbus.h>
+#include <fcntl.h>
+#include <openssl/err.h>
+#include <openssl/pkcs12.h>
+#include <openssl/ssl.h>
+#include <unistd.h>
+
+enum { FIRST_BYTES = 16 << 10, MAX_BYTES = 256 << 20 };
+enum wanted { CA, CERT, KEY };
+
+/* Reallocating could leave a copy of a key behind. */
+static bool grow(struct evb_pem *pem, size_t room)
+{
+    unsigned char *larger = evb_alloc(room);
+    if (!larger)
+        return false;
+    if (pem->bytes)
+        memcpy(larger, pem->bytes, pem->length);
+    evb_pem_fini(pem);
+    pem->bytes = larger;
+    return true;
+}
+
+/* 0 or an error number. */
+static int read_all(struct evb_pem *pem, int fd)
+{
+    for (size_t room = 0;;) {
+        if (pem->length == MAX_BYTES)
+            return EFBIG;
+        if (pem->length == room) {
+            room = room ? 2 * room : FIRST_BYTES;
+            if (!grow(pem, room))
+                return ENOMEM;
+        }
+        ssize_t count = read(fd, pem->bytes + pem->length, room - pem->length);
+        if (count == 0)
+            return 0;
+        if (count > 0)
+            pem->length += (size_t)count;
+        else if (errno != EINTR)
+            return errno;
+    }
+}
+
+static int fail(const struct evb_pem *pem, const char *reason)
+{
+    return evb_fail(EVBUS_ETLS, "%s: %s: %s", pem->setting, pem->path, reason);
+}
+
+static bool is_der(const struct evb_pem *pem, const ASN1_ITEM *type)
+{
+    const unsigned char *next = pem->bytes;
+    ASN1_VALUE *value = ASN1_item_d2i(NULL, &next, (long)pem->length, type);
+    bool parsed = value != NULL;
+    ASN1_item_free(value, type);
+    return parsed;
+}
+
+static bool is_der_key(const struct evb_pem *pem)
+{
+    const unsigned char *next = pem->bytes;
+    EVP_PKEY *key = d2i_AutoPrivateKey(NULL, &next, (long)pem->length);
+    bool parsed = key != NULL;
+    EVP_PKEY_free(key);
+    return parsed;
+}
+
+static bool contains(const struct evb_pem *pem, const char *text)
+{
+    return memmem(pem->bytes, pem->length, text, strlen(text)) != NULL;
+}
+
+static int fail_with_command(const struct evb_pem *pem, const char *format, const char *command,
+                             const char *output)
+{
+    return evb_fail(EVBUS_ETLS,
+                    "%s: %s is %s, but must be unencrypted PEM; convert it with: "
+                    "openssl %s -in '%s' -out %s",
+                    pem->setting, pem->path, format, command, pem->path, output);
+}
+
+/* For a file without the wanted PEM contents. A client's certificate file may also hold its key. */
+static int fail_format(const struct evb_pem *pem, enum wanted wanted)
+{
+    static const char *const outputs[] = {[CA] = "ca.pem", [CERT] = "cert.pem", [KEY] = "key.pem"};
+    if (is_der(pem, ASN1_ITEM_rptr(PKCS12)))
+        return fail_with_command(pem, "a PKCS#12 file",
+                                 wanted == CA ? "pkcs12 -nokeys" : "pkcs12 -nodes",
+                                 outputs[wanted]);
+    if (wanted != KEY && is_der(pem, ASN1_ITEM_rptr(X509)))
+        return fail_with_command(pem, "a DER certificate", "x509 -inform DER", outputs[wanted]);
+    if (wanted != KEY)
+        return fail(pem, "it has no PEM certificate, or a damaged one");
+    if (contains(pem, "BEGIN ENCRYPTED PRIVATE KEY") || contains(pem, "Proc-Type: 4,ENCRYPTED"))
+        return fail_with_command(pem, "an encrypted key", "pkey", outputs[KEY]);
+    if (is_der(pem, ASN1_ITEM_rptr(X509_SIG)))
+        return fail_with_command(pem, "an encrypted DER key", "pkcs8 -inform DER", outputs[KEY]);
+    if (is_der_key(pem))
+        return fail_with_command(pem, "a DER key", "pkey -inform DER", outputs[KEY]);
+    return fail(pem, "it has no PEM private key, or a damaged one");
+}
+
+static int fail_in_openssl(const struct evb_pem *pem)
+{
+    const char *reason = ERR_reason_error_string(ERR_peek_last_error());
+    return fail(pem, reason ? reason : "not usable");
+}
+
+/* A key with a passphrase must not make the library ask the terminal for it. */
+static int no_passphrase(char *out, int room, int writing, void *user)
+{
+    (void)out, (void)room, (void)writing, (void)user;
+    return -1;
+}
+
+static BIO *open_contents(const struct evb_pem *pem)
+{
+    ERR_clear_error();
+    return BIO_new_mem_buf(pem->bytes, (int)pem->length);
+}
+
+static bool add_issuers(SSL_CTX *context, BIO *contents)
+{
+    X509 *issuer;
+    while ((issuer = PEM_read_bio_X509(contents, NULL, no_passphrase, NULL)))
+        if (SSL_CTX_add0_chain_cert(context, issuer) != 1) {
+            X509_free(issuer);
+            return false;
+        }
+    unsigned long end = ERR_peek_last_error();
+    return ERR_GET_LIB(end) == ERR_LIB_PEM && ERR_GET_REASON(end) == PEM_R_NO_START_LINE;
+}
+
+int evb_pem_read(struct evb_pem *pem, const char *setting, const char *path)
+{
+    *pem = (struct evb_pem){.setting = setting, .path = path};
+    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    int error = fd < 0 ? errno : read_all(pem, fd);
+    if (fd >= 0)
+        close(fd);
+    if (!error)
+        return 0;
+    evb_pem_fini(pem);
+    return error == ENOMEM ? evb_fail_memory() : fail(pem, evb_errno_text(error));
+}
+
+void evb_pem_fini(struct evb_pem *pem)
+{
+    if (pem->bytes)
+        evb_wipe(pem->bytes, pem->length);
+    evb_free(pem->bytes);
+    pem->bytes = NULL;
+}
+
+int evb_pem_use_trust(const struct evb_pem *pem, SSL_CTX *context)
+{
+    X509_STORE *store = SSL_CTX_get_cert_store(context);
+    BIO *contents = open_contents(pem);
+    STACK_OF(X509_INFO) *all =
+        contents ? PEM_X509_INFO_read_bio(contents, NULL, no_passphrase, NULL) : NULL;
+    bool found = false, added = true;
+    for (int i = 0; added && i < sk_X509_INFO_num(all); i++) {
+        const X509_INFO *one = sk_X509_INFO_value(all, i);
+        found = found || one->x509 || one->crl;
+        added = (!one->x509 || X509_STORE_add_cert(store, one->x509) == 1) &&
+                (!one->crl || X509_STORE_add_crl(store, one->crl) == 1);
+    }
+    sk_X509_INFO_pop_free(all, X509_INFO_free);
+    BIO_free(contents);
+    if (!found)
+        return fail_format(pem, CA);
+    return added ? 0 : fail_in_openssl(pem);
+}
+
+int evb_pem_use_chain(const struct evb_pem *pem, SSL_CTX *context)
+{
+    BIO *contents = open_contents(pem);
+    X509 *own = contents ? PEM_read_bio_X509_AUX(contents, NULL, no_passphrase, NULL) : NULL;
+    int rc = 0;
+    if (!own)
+        rc = fail_format(pem, CERT);
+    else if (SSL_CTX_use_certificate(context, own) != 1 ||
+             SSL_CTX_clear_chain_certs(context) != 1 || !add_issuers(context, contents))
+        rc = fail_in_openssl(pem);
+    X509_free(own);
+    BIO_free(contents);
+    return rc;
+}
+
+int evb_pem_use_key(const struct evb_pem *pem, SSL_CTX *context, const char *cert_path)
+{
+    BIO *contents = open_contents(pem);
+    EVP_PKEY *key = contents ? PEM_read_bio_PrivateKey(contents, NULL, no_passphrase, NULL) : NULL;
+    int rc = 0;
+    if (!key)
+        rc = fail_format(pem, KEY);
+    else if (X509_check_private_key(SSL_CTX_get0_certificate(context), key) != 1)
+        rc = evb_fail(EVBUS_ETLS, "%s: %s is not the key of tls.cert.file %s", pem->setting,
+                      pem->path, cert_path);
+    else if (SSL_CTX_use_PrivateKey(context, key) != 1)
+        rc = fail_in_openssl(pem);
+    EVP_PKEY_free(key);
+    BIO_free(contents);
+    return rc;
+}

@@ -1,0 +1,290 @@
+/* it_guest_children.c - a child's own TLS bus works wherever the parent forked, and fork() waits
+ * for no callback, file or server. */
+#include "base/ending.h"
+#include "base/platform.h"
+#include "harness/bus.h"
+#include "harness/program.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <dlfcn.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <openssl/crypto.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+enum { SOON = 30000, CHILD_SECONDS = 60 };
+
+static struct server *server;
+static evbus *watcher;
+static atomic_int results, correlated, child_pid;
+
+static int on_result(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    atomic_fetch_add(&correlated, !strcmp(evbus_event_correlation(event), "order-7"));
+    atomic_fetch_add(&results, 1);
+    return 0;
+}
+
+static void set_up(void)
+{
+    server = server_plan_named(false, NULL);
+    server_run(server);
+    program_set_patience();
+    setenv("EVBUS_REDIS_URL", server->named_url, 1);
+    setenv("EVBUS_CORRELATION_INHERIT", "yes", 1);
+    watcher = server_bus(server, "correlation.inherit", "yes", NULL);
+    evbus_sub *sub = bus_subscribe(watcher, "result", NULL, on_result, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+}
+
+static void tear_down(int children)
+{
+    expect_count(&results, children, SOON);
+    bus_end(watcher);
+    server_free(server);
+}
+
+/* Leaves closing to exit(). */
+static void run_child(void)
+{
+    static atomic_int seen;
+    sigset_t none;
+    sigemptyset(&none);
+    sigprocmask(SIG_SETMASK, &none, NULL);
+    signal(SIGALRM, SIG_DFL);
+    alarm(CHILD_SECONDS);
+    server->pid = 0; /* the harness's exit hook must not kill it */
+    evbus_subscribe(evbus_default(), "result", "deliver=inline scope=local", handle_count, &seen);
+    exit(evbus_publish(evbus_default(), "result", NULL) > 0 && atomic_load(&seen) == 1 ? 0 : 1);
+}
+
+static void start_child(void)
+{
+    pid_t pid = fork();
+    if (pid == 0)
+        run_child();
+    atomic_store(&child_pid, pid);
+}
+
+static void expect_child(void)
+{
+    int status = -1;
+    ck_assert(until_count(&child_pid, 1, SOON));
+    ck_assert_int_gt(waitpid(atomic_exchange(&child_pid, 0), &status, 0), 0);
+    ck_assert_int_eq(status, 0);
+}
+
+static evbus *open_with_ca(const char *path)
+{
+    char url[300];
+    snprintf(url, sizeof url, "rediss://127.0.0.1:%d?ssl_ca_certs=%s", server->tls_port, path);
+    return bus_with("redis.url", url, NULL);
+}
+
+static int fork_in_handler(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)event, (void)user;
+    start_child();
+    return 0;
+}
+
+START_TEST(child_of_a_handler_delivers)
+{
+    static const char *const options[] = {"deliver=inline", "deliver=loop", "deliver=workers"};
+    set_up();
+    for (int i = 0; i < 3; i++) {
+        evbus_sub *sub = bus_subscribe(watcher, "job", options[i], fork_in_handler, NULL);
+        evbus_event *job = evbus_event_new("job");
+        evbus_event_set_correlation(job, "order-7");
+        ck_assert_int_gt(evbus_publish_event(watcher, job, 0), 0);
+        evbus_event_unref(job);
+        expect_child();
+        bus_unsubscribe(sub);
+    }
+    tear_down(3);
+    ck_assert_int_eq(atomic_load(&correlated), 3);
+}
+END_TEST
+
+/* Forks twice, as a daemon does. The grandchild returns. */
+static int fork_and_return(evbus_sub *sub, evbus_event *event, void *user)
+{
+    int status = -1;
+    (void)sub, (void)event, (void)user;
+    atomic_store(&child_pid, fork());
+    if (atomic_load(&child_pid) == 0 && fork() != 0)
+        _exit(wait(&status) < 0 || status != 0);
+    return 0;
+}
+
+START_TEST(child_returns_from_the_handler)
+{
+    set_up();
+    evbus *local = bus_with(NULL);
+    bus_subscribe(local, "job", "deliver=inline", fork_and_return, NULL);
+    evbus_publish(local, "job", NULL);
+    if (atomic_load(&child_pid) == 0)
+        run_child();
+    expect_child();
+    bus_end(local);
+    tear_down(1);
+}
+END_TEST
+
+/* ---- inside OpenSSL ---- */
+
+static atomic_int allocating, slow_allocations;
+
+static void *allocate_slowly(size_t size, const char *file, int line)
+{
+    (void)file, (void)line;
+    if (gettid() != getpid() && atomic_exchange(&slow_allocations, 0)) {
+        atomic_store(&allocating, 1);
+        nap_us(50000);
+        atomic_store(&allocating, 2);
+    }
+    return malloc(size);
+}
+
+/* The server is suspended, so the handshake cannot end before fork() returns. */
+START_TEST(fork_waits_for_openssl_but_not_for_the_server)
+{
+    ck_assert_int_eq(CRYPTO_set_mem_functions(allocate_slowly, NULL, NULL), 1);
+    set_up();
+    server_stop(server);
+    atomic_store(&slow_allocations, 1);
+    evbus *bus = open_with_ca(server->cert.cert);
+    ck_assert(until_count(&allocating, 1, SOON));
+    start_child();
+    ck_assert_int_eq(atomic_load(&allocating), 2);
+    server_continue(server);
+    expect_child();
+    expect_connected(bus, SOON);
+    bus_end(bus);
+    tear_down(1);
+}
+END_TEST
+
+/* ---- inside the resolver ---- */
+
+static pthread_mutex_t resolver_lock = PTHREAD_MUTEX_INITIALIZER;
+static atomic_int resolving;
+
+/* Like the system's, it computes under a lock. For slow.test, it then waits for ever. */
+int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
+                struct addrinfo **found)
+{
+    int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
+    bool is_slow = name && !strcmp(name, "slow.test");
+    pthread_mutex_lock(&resolver_lock);
+    atomic_fetch_add(&resolving, is_slow);
+    for (int64_t end_us = now_us() + 100000; is_slow && now_us() < end_us;)
+        continue;
+    pthread_mutex_unlock(&resolver_lock);
+    if (is_slow)
+        for (;;)
+            pause();
+    *(void **)&real = dlsym(RTLD_NEXT, "getaddrinfo");
+    return real(name, service, hints, found);
+}
+
+START_TEST(fork_waits_for_the_resolver_but_not_for_its_answer)
+{
+    if (!EVB_LINUX) {
+        suite_skip("the portable code cannot see whether a thread is running");
+        return;
+    }
+    set_up();
+    evbus *bus = bus_with("redis.host", "slow.test", NULL);
+    expect_count(&resolving, 1, SOON);
+    start_child();
+    expect_child();
+    bus_end(bus);
+    tear_down(1);
+}
+END_TEST
+
+/* ---- outside OpenSSL: shutting the gate would wait for a thread inside ---- */
+
+static atomic_int warnings, is_held;
+
+static void fork_and_block(int level, const char *line, void *user)
+{
+    (void)level, (void)user;
+    if (!strstr(line, "stay in use") || atomic_fetch_add(&warnings, 1) > 0)
+        return;
+    start_child();
+    handle_hold(NULL, NULL, &is_held);
+}
+
+START_TEST(log_function_forks_and_blocks)
+{
+    char path[200];
+    set_up();
+    snprintf(path, sizeof path, "%s/ca", server->folder);
+    ck_assert_int_eq(link(server->cert.cert, path), 0);
+    evbus *bus = open_with_ca(path);
+    expect_connected(bus, SOON);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, fork_and_block, NULL);
+    ck_assert_int_eq(unlink(path), 0);
+    ck_assert_int_gt(server_command(server, "CLIENT KILL TYPE normal"), 0);
+    expect_child();
+    expect_count(&is_held, 1, SOON);
+    start_child();
+    expect_child();
+    expect_count(&results, 2, SOON);
+    evb_ending_shut();
+    atomic_store(&is_held, 0);
+    bus_end(bus);
+    tear_down(2);
+}
+END_TEST
+
+static void *open_url(void *url)
+{
+    return evbus_open_url(url, NULL);
+}
+
+START_TEST(fork_does_not_wait_for_a_file)
+{
+    char path[200], url[300];
+    pthread_t opener;
+    set_up();
+    snprintf(path, sizeof path, "%s/pipe", server->folder);
+    snprintf(url, sizeof url, "rediss://127.0.0.1:%d?ssl_ca_certs=%s", server->tls_port, path);
+    ck_assert_int_eq(mkfifo(path, 0600), 0);
+    pthread_create(&opener, NULL, open_url, url);
+    int writer = open(path, O_WRONLY | O_CLOEXEC); /* waits for the reader */
+    start_child();
+    expect_child();
+    expect_count(&results, 1, SOON);
+    evb_ending_shut();
+    close(writer);
+    pthread_join(opener, NULL);
+    tear_down(1);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("guest children");
+    if (suite_sanitized()) {
+        suite_add_skipped(suite, "all", "sanitizers' allocators do not survive such a fork()");
+        return suite_run(suite, argc, argv);
+    }
+    suite_add(suite, "handler", child_of_a_handler_delivers, 60);
+    suite_add(suite, "returns", child_returns_from_the_handler, 60);
+    suite_add(suite, "handshake", fork_waits_for_openssl_but_not_for_the_server, 60);
+    suite_add(suite, "lookup", fork_waits_for_the_resolver_but_not_for_its_answer, 60);
+    suite_add(suite, "log", log_function_forks_and_blocks, 60);
+    suite_add(suite, "file", fork_does_not_wait_for_a_file, 60);
+    return suite_run(suite, argc, argv);
+}
