@@ -690,6 +690,8 @@ void evb_bus_exit(struct evbus *bus, int timeout_ms)
 static void report_unclosed(struct evb_ahead *ahead)
 {
     struct evbus *bus = evb_container(ahead, struct evbus, ahead);
+    if (bus->notices) /* another thread may be opening the bus */
+        evb_notices_flush(bus);
     if (!bus->wants_redis || evb_url_is_memory(evb_config_text(bus->config, EVB_CFG_REDIS_PATH)))
         return;
     long long lost = count_unsaved(bus);

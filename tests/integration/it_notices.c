@@ -27,7 +27,8 @@ enum step {
     STAY = 4,         /* never closes the bus */
     SET_LOG = 8,      /* sets a log before closing */
     STANDBY = 16,     /* another process has the same subscription */
-    SET_PASSWORD = 32 /* corrects the password, and waits for the connection */
+    EXIT = 32,        /* returns from main() without closing */
+    SET_PASSWORD = 64 /* corrects the password, and waits for the connection */
 };
 
 static const struct row {
@@ -37,6 +38,7 @@ static const struct row {
 } rows[] = {
     {LOGIN("nobody"), NULL, NULL, FAIL, "check redis.username and redis.password"},
     {LOGIN("nobody"), NULL, NULL, FAIL | STAY, "check redis.username and redis.password"},
+    {LOGIN("nobody"), NULL, NULL, FAIL | EXIT, "check redis.username and redis.password"},
     {"redis.db=99", NULL, NULL, FAIL | PASS_TIME, "cannot connect to Redis: SELECT refused"},
     {"tls.server.name=other", NULL, NULL, FAIL, "the server's certificate is refused"},
     {LOGIN("nochannels"), NULL, NULL, 0, "&evbus:events:order.paid"},
@@ -106,6 +108,8 @@ static int run_row(const struct row *row)
         is_good = is_good && pass_time();
     if (row->steps & STAY)
         pause();
+    if (row->steps & EXIT)
+        return !is_good;
     evbus_free(bus);
     evbus_unsubscribe(sub);
     return !is_good;
