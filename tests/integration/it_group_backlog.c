@@ -256,6 +256,7 @@ START_TEST(the_limit_holds_beside_publishers_without_fan_out)
     publish_range(bus, "order.new", 1, 2);
     publish_range(bus, "chat.said", 1, 100);
     server_command(server, "HDEL " HISTORY ":state fanned"); /* as if version 0.1.0 stored them */
+    server_command(server, "HDEL evbus:group:{0} (fanned)");
     publish_range(bus, "order.new", 3, 5);
     expect_refusal(bus);
     publish_range(limited, "order.new", 6, 7);

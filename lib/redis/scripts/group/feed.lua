@@ -20,6 +20,7 @@
 --@include includes/listens.lua
 --@include includes/oom.lua
 --@include group/includes/position.lua
+--@include group/includes/replaced.lua
 --@include group/includes/registry.lua
 --@include includes/permitted.lua
 --@include group/includes/persist.lua
@@ -29,10 +30,14 @@ local name, prefix, pattern, key_option, publishers = ARGV[4], ARGV[5], ARGV[6],
 local row = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next', 'orphans', 'skipped', 'base',
                        'key', 'lost', 'unstored')
 local saved = {at = row[1], by = row[2], heard = row[4], next = row[5], orphans = row[6], key = row[9],
-               lost = row[10], unstored = row[11]}
+               skipped = row[7], lost = row[10], unstored = row[11]}
 if key_option == '' then key_option = saved.key or 'none' end
 local past = redis.call('HMGET', history_state, 'last', 'fanned', 'unstored')
-local last, fanned, unstored = past[1] or '0-0', past[2], past[3]
+local last, fanned, unstored = past[1], past[2], past[3]
+if not last then
+  --@include history/includes/newest.lua
+  last = newest(history)
+end
 local group, lease_left = {at = saved.at or last, skipped = row[7], base = tonumber(row[8] or 0)}, (row[3] or 0) - now
 
 -- Returns false if the list has no room for the group. Publishers declare three keys for each.
@@ -86,7 +91,13 @@ local function give_events_and_renew(is_listed)
   if sent_up_to ~= '' and is_after(sent_up_to, group.at) and (sent_up_to == last or is_stored_here(sent_up_to)) then
     move(group, sent_up_to)
   end
-  if is_listed and is_current(group, fanned_from(fanned, last)) and is_after(last, group.at) then move(group, last) end
+  local from = is_listed and fanned_from(registry, fanned, last)
+  if from and is_current(group, from) then
+    if is_after(last, group.at) then move(group, last) end
+  elseif from and is_after(from, group.skipped or '0-0') then
+    group.skipped = from -- unlike `fanned`, this outlives the history
+  end
+  if group.skipped ~= saved.skipped then redis.call('HSET', state, 'skipped', group.skipped) end
   redis.call('HSET', state, 'at', group.at, 'base', whole(group.base), 'by', me, 'till', whole(now + lease))
   if not has_events then redis.call('HSET', state, 'heard', listens(me) and 1 or 0) end
 end
@@ -155,6 +166,7 @@ local is_listed = not has_events and list_group()
 if is_listed and (is_feeder or not saved.key) then
   redis.call('HSET', state, 'key', (string.gsub(key_option, '^%a+', string.lower)), 'ttl', DISTANT)
 end
+if is_feeder then saved.lost = skip_replaced(group, state, history, last, now) or saved.lost end
 local lost = is_feeder and lease > 0 and saved.lost
 if lost then redis.call('HDEL', state, 'lost') end
 if is_feeder then give_events_and_renew(is_listed) end

@@ -16,8 +16,9 @@
 --@include includes/unfold.lua
 local registry, stream = KEYS[1], KEYS[2]
 local known = redis.call('HMGET', KEYS[3], 'last', 'fanned', 'large')
-local last, large = known[1] or '0-0', tonumber(known[3] or 0)
-local from = fanned_from(known[2], last)
+--@include history/includes/newest.lua
+local last, large = known[1] or newest(stream), tonumber(known[3] or 0)
+local from = fanned_from(registry, known[2], last)
 --@include includes/now.lua
 --@include group/includes/catch_up.lua
 
@@ -40,7 +41,7 @@ for row in string.gmatch(list, '[^\n]*\n') do
   end
 end
 if kept == '' and (fields[1] or fields[2]) then
-  redis.call('HDEL', registry, '(patterns)', '(refilled)')
+  redis.call('HDEL', registry, '(patterns)', '(refilled)', '(fanned)')
 elseif kept ~= list then
   redis.call('HSET', registry, '(patterns)', kept)
 end

@@ -97,7 +97,7 @@ end
 local fanned -- the first position of that field (position.lua)
 if serves_patterns then
   --@include group/includes/fanned.lua
-  fanned = fanned_from(fields[STATE.fanned], last)
+  fanned = fanned_from(KEYS[5], fields[STATE.fanned], last)
 end
 if groups and not groups.start(fanned, last, now, is_full) then return {'GROUPS'} end
 local bundles

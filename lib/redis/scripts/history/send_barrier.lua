@@ -95,7 +95,7 @@ if role == 'probe' then return probe() end
 local renew_keys = role == 'guest' and select(2, as_guest(key_ttl)) or keep_alive
 local is_full = set_epoch()
 local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored', 'dropped')
-local epoch, last, gone, cursor = row[1] or '', newest(row[2]), row[3] or '0-0', row[5] or '0'
+local epoch, last, gone, cursor = row[1] or '', newest(stream, row[2]), row[3] or '0-0', row[5] or '0'
 note = row[4]
 if last ~= (row[2] or '0-0') then write('HSET', state, 'last', last) end
 local dropped = newest_drop(row[7])

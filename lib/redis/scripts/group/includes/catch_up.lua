@@ -7,9 +7,10 @@
 -- `stream`, `last`, `large` and `from` (fanned_from) are those of the history.
 --
 --@reads deliver_all, from, is_after, is_current, large, last, matches, move, now, number_of, save_group, split
---@reads stream, unfold
+--@reads stream, time_of, unfold
 
 --@include includes/budget.lua
+--@include group/includes/replaced.lua
 local function note_loss(group, to)
   if group.till > now and group.till <= now + 600000 then return false end
   local since = string.match(redis.call('HGET', group.state, 'lost') or group.at, '^%d+')
@@ -35,6 +36,7 @@ local function take(group, entry)
 end
 
 local function read_history(group)
+  skip_replaced(group, group.state, stream, last, now)
   while not is_current(group, from) do
     if budget <= 0 then return end
     local page = large > number_of(group.at) and 1 or 16

@@ -24,7 +24,7 @@ local function read_state(stream, state, stores_any)
   local last = fields[STATE.last]
   if stores_any and (ARGV[1] == '0' or not last) then
     --@include history/includes/newest.lua
-    last = newest(last)
+    last = newest(stream, last)
   end
   return fields, last, string.match(last or '0-0', '^(%d+)%-(%d+)$')
 end
@@ -40,6 +40,6 @@ end
 local function save_state(state, last, added, n, bytes, filled, cut, fanned)
   local count = string.format(n + bytes < 2147483647 and '%d %d %d %s' or '%.0f %.0f %d %s', n, bytes, filled, cut)
   if added ~= '0' then redis.pcall('HSET', state, 'added', '0') end
-  if fanned then return redis.pcall('HSET', state, 'last', last, 'count', count, 'fanned', fanned .. ' ' .. last) end
+  if fanned then return redis.pcall('HSET', state, 'last', last, 'count', count, 'fanned', fanned) end
   return redis.pcall('HSET', state, 'last', last, 'count', count)
 end

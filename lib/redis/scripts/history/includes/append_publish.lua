@@ -63,7 +63,7 @@ for i = 1, messages do
     elseif added then
       -- The event was published with its position, so that position is used up. Later events of the call get none.
       --@include history/includes/newest.lua
-      failure, last = added.err, newest(position)
+      failure, last = added.err, newest(stream, position)
       n = tonumber(string.match(last, '%d+$'))
     end
 

@@ -22,7 +22,9 @@ if new_channels then
   count_new_channels(new_channels)
 end
 if bundles then bundles.save(n) end
-save_state(state, last, fields[STATE.added], n, bytes, filled, cut, fanned)
+local fanned_range = fanned and fanned .. ' ' .. last
+save_state(state, last, fields[STATE.added], n, bytes, filled, cut, fanned_range)
+if fanned then call('HSET', KEYS[5], '(fanned)', fanned_range) end
 if extend_lifetime then
   extend_lifetime()
 elseif done == 0 then -- a node's first call: the keys must not live for ever if no fence follows
