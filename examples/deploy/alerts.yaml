@@ -66,6 +66,16 @@ groups:
             {{- else if eq $labels.reason "refused" }}"Channel permission denied"
             {{- else }}"Events were lost in an outage"{{ end }}.
 
+      - alert: EvbusEventsRolledBack
+        expr: >-
+          (evbus_events_rolled_back_total > 0 and evbus_uptime_seconds < 300)
+          or increase(evbus_events_rolled_back_total[5m]) > 0
+        labels: {severity: page}
+        annotations:
+          summary: >-
+            Redis has lost acknowledged events of {{ $labels.bus }} ({{ $labels.instance }}), which
+            may have been delivered. See "Events were lost in an outage".
+
       - alert: EvbusOutboxFills
         expr: >-
           evbus_outbox_events / evbus_outbox_events_limit > 0.5

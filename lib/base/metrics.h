@@ -41,7 +41,8 @@
     X(acked, "events that Redis acknowledged")                                                     \
     X(kept, "events among them that the history has")                                              \
     X(deduplicated, "events among them that publish.dedup dropped as duplicates")                  \
-    X(failed_redis, "events that Redis refused, or that were unsent at shutdown")                  \
+    X(rolled_back, "at most this many of them were lost by Redis and could not be resent")         \
+    X(failed_redis, "events that were refused, unsent at shutdown or damaged in outbox.file")      \
     X(unknown, "events in flight at a disconnection and not resent")                               \
     X(evicted, "events that the outbox's limit dropped")                                           \
     X(expired, "events that waited too long in the outbox")                                        \

@@ -14,6 +14,13 @@ struct flush {
     struct evb_item *mark[]; /* owned until they are posted: one for each partition */
 };
 
+static int report_losses(struct evbus *bus)
+{
+    EVB_PARTITIONS(bus, part)
+        evb_outbox_note_flush(&part->redis.outbox);
+    return evb_account_fail_lost(&bus->account);
+}
+
 static void on_mark(int result, void *user)
 {
     struct flush *flush = user;
@@ -21,7 +28,7 @@ static void on_mark(int result, void *user)
     if (--flush->left > 0)
         return;
     if (!flush->result && flush->reports_losses)
-        flush->result = evb_account_fail_lost(&flush->op.bus->account);
+        flush->result = report_losses(flush->op.bus);
     evb_op_end(&flush->op, flush->result);
 }
 
@@ -109,12 +116,12 @@ int evbus_flush(evbus *bus, int timeout_ms)
     if (rc != 0)
         return rc;
     if (timeout_ms == 0 && evb_account_events(&bus->account) == 0)
-        return evb_account_fail_lost(&bus->account);
+        return report_losses(bus);
     evb_bus_ref(bus); /* a callback may free the bus meanwhile */
     struct flush *flush = flush_new(bus, NULL, NULL);
     rc = flush ? evb_op_run(&flush->op, &caller, timeout_ms) : EVBUS_ENOMEM;
     if (rc == 0) {
-        rc = evb_account_fail_lost(&bus->account);
+        rc = report_losses(bus);
     } else if (rc == EVBUS_ETIMEDOUT) {
         long long unsent = atomic_load(&bus->account.owed.events);
         evb_fail(rc, "%lld %s for Redis after %d ms (%s)", unsent,

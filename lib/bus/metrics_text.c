@@ -44,6 +44,8 @@ static const struct row {
     {"events_discarded_total", "", "discarded", "Backlog events discarded by unsubscribing"},
     {"outbox_lost_total", "", "evicted+expired+dropped_away+failed_redis+unknown",
      "Published events that Redis has not acknowledged and that will not be sent again"},
+    {"events_rolled_back_total", "", "rolled_back",
+     "Upper bound of the acknowledged events that Redis lost and that could not be resent"},
     {"events_deduplicated_total", "reason=\"echo\"", "echoes",
      "Events dropped as echoes or duplicates"},
     {"events_deduplicated_total", "reason=\"window\"", "duplicates", ""},

@@ -297,9 +297,29 @@ static int64_t room(int64_t most, void *user)
     return most;
 }
 
+/* Members report their own groups. A bus that has published nothing has lost no job. */
+static const char *lost_group_type(struct evb_text channel, void *user)
+{
+    const struct evb_partition *part = user;
+    if (evb_metrics_read(&part->bus->metrics, EVB_COUNT_published_redis) == 0 ||
+        channel.length <= part->prefix_length ||
+        memcmp(channel.ptr, part->prefix, part->prefix_length) != 0)
+        return NULL;
+    const char *type = channel.ptr + part->prefix_length;
+    size_t length = channel.length - part->prefix_length;
+    bool has_member = false;
+    struct evb_walk walk = evb_registry_walk(&part->bus->registry);
+    while (evb_walk_next(&walk)) {
+        const char *pattern = walk.sub->entry->pattern;
+        has_member |= walk.sub->source == EVB_SOURCE_GROUP && strlen(pattern) == length &&
+                      memcmp(pattern, type, length) == 0;
+    }
+    return has_member ? NULL : type;
+}
+
 /* open.c adds `answers` and `rolled_back`. */
-const struct evb_recovery_hooks evb_recover_hooks = {on_entry, on_held, on_gap, on_live,
-                                                     NULL,     wants,   room,   NULL};
+const struct evb_recovery_hooks evb_recover_hooks = {
+    on_entry, on_held, on_gap, on_live, NULL, wants, room, NULL, lost_group_type};
 
 /* A group with a pattern is fed from the history. */
 static bool depends_on_history(const struct evb_partition *part, const evbus_sub *sub)

@@ -474,6 +474,15 @@ void evb_grouped_read(struct evb_grouped *grouped)
         begin(grouped);
 }
 
+void evb_grouped_check_epoch(struct evb_grouped *grouped)
+{
+    const char *epoch = grouped->stream->facts.epoch;
+    if (!grouped->epoch[0] || !grouped->types.map.count)
+        memcpy(grouped->epoch, epoch, sizeof grouped->epoch);
+    else if (!grouped->reading && strcmp(epoch, grouped->epoch) != 0)
+        grouped->anew = true;
+}
+
 /* Counts the streams of `old` that `now` lacks, and sets `key` to one of them. */
 static size_t count_missing(const struct groups *old, const struct groups *now,
                             struct evb_text *key)
@@ -491,15 +500,23 @@ static size_t count_missing(const struct groups *old, const struct groups *now,
     return missing;
 }
 
+static size_t count_all_missing(const struct evb_grouped *grouped, struct evb_text *key)
+{
+    size_t missing = 0;
+    if (grouped->next.all)
+        return 0;
+    EVB_MAP_EACH(&grouped->types.map, slot) {
+        const struct groups *now = evb_map_get(&grouped->next.map, slot->key, slot->length);
+        missing += count_missing(slot->value, now, key);
+    }
+    return missing;
+}
+
 /* If no member runs while Redis loses a group, only the other buses know that it existed. */
 static void warn_of_missing(const struct evb_grouped *grouped)
 {
     struct evb_text key = {0};
-    size_t missing = 0, head = strlen(key_of(grouped)) + 1;
-    EVB_MAP_EACH(&grouped->types.map, slot) {
-        const struct groups *now = evb_map_get(&grouped->next.map, slot->key, slot->length);
-        missing += count_missing(slot->value, now, &key);
-    }
+    size_t missing = count_all_missing(grouped, &key), head = strlen(key_of(grouped)) + 1;
     if (missing)
         evb_log(grouped->hooks.lacks->log, EVBUS_LOG_WARNING,
                 "redis: the server no longer has group %.*s (missing groups: %zu): it lost data, "
@@ -508,19 +525,79 @@ static void warn_of_missing(const struct evb_grouped *grouped)
                 (int)(key.length - head), key.ptr + head, missing);
 }
 
-static void finish(struct evb_grouped *grouped)
+/* Reports one gap for the missing groups. False: none of them concerns this bus. */
+static bool report_missing(const struct evb_grouped *grouped)
 {
-    bool first = !grouped->known;
-    if (first && !grouped->next.all)
+    const struct evb_recovery *recovery = grouped->recovery;
+    char pattern[2 * EVB_TYPE_MAX], reason[600];
+    struct evb_text key = {0};
+    size_t missing = 0, types = 0, head = strlen(key_of(grouped)) + 1;
+    if (!recovery->hooks->lost_group_type)
+        return false;
+    EVB_MAP_EACH(&grouped->types.map, slot) {
+        struct evb_text channel = {slot->key, (uint32_t)slot->length};
+        const struct groups *now = evb_map_get(&grouped->next.map, slot->key, slot->length);
+        const char *type = recovery->hooks->lost_group_type(channel, recovery->user);
+        size_t count = type ? count_missing(slot->value, now, &key) : 0;
+        if (count == 0)
+            continue;
+        snprintf(pattern, sizeof pattern, "%.*s", (int)(channel.ptr + channel.length - type), type);
+        missing += count;
+        types++;
+    }
+    if (missing == 0)
+        return false;
+    snprintf(reason, sizeof reason,
+             "Redis has lost its data, including group %.*s (lost groups: %zu). A group misses all "
+             "events until a member runs: start one, and set appendonly yes",
+             (int)(key.length - head), key.ptr + head, missing);
+    recovery->hooks->gap(&(struct evb_gap){EVB_LOSS_FLUSHED, reason, 0,
+                                           evb_recovery_gap_end_ms(recovery), -1,
+                                           types == 1 ? pattern : NULL},
+                         recovery->user);
+    return true;
+}
+
+static void finish(struct evb_grouped *grouped, bool has_new_epoch)
+{
+    bool first = !grouped->known, anew = grouped->anew;
+    bool is_reported = has_new_epoch && report_missing(grouped);
+    if (!is_reported && (first || has_new_epoch))
         warn_of_missing(grouped);
+    memcpy(grouped->epoch, grouped->stream->facts.epoch, sizeof grouped->epoch);
     forget_types(&grouped->types);
     grouped->types = grouped->next;
     grouped->next = (struct evb_group_types){.soonest_ms = INT64_MAX};
     grouped->known = true;
-    if (!first)
+    if (first) {
+        refill(grouped, REFILL_NOW); /* before this bus's events, which may trim the history */
+        grouped->hooks.known(grouped->hooks.user);
+    }
+    if (anew)
+        begin(grouped);
+}
+
+static void on_epoch(const struct evb_reply *reply, void *user)
+{
+    struct evb_grouped *grouped = user;
+    grouped->reading = false;
+    if (!reply)
         return;
-    refill(grouped, REFILL_NOW); /* before this bus's events, which may trim the history */
-    grouped->hooks.known(grouped->hooks.user);
+    bool is_same = evb_reply_fits(reply, "$") && strcmp(reply->text, grouped->epoch) == 0;
+    finish(grouped, !is_same && reply->kind != EVB_REPLY_ERROR);
+}
+
+/* The history's epoch shows whether a missing group was removed, or lost with all other data. */
+static void end_scan(struct evb_grouped *grouped)
+{
+    const char *words[] = {"HGET", grouped->stream->keys[EVB_KEY_STATE], "epoch", NULL};
+    struct evb_text key;
+    if (!grouped->epoch[0] || count_all_missing(grouped, &key) == 0) {
+        finish(grouped, false);
+        return;
+    }
+    grouped->reading = evb_asks_send(grouped->asks, words, on_epoch, grouped);
+    evb_link_flush(grouped->asks->link);
 }
 
 static void refuse(struct evb_grouped *grouped, const char *error)
@@ -569,10 +646,7 @@ static void on_page(const struct evb_reply *reply, void *user)
         ask_page(grouped, reply->item[0]->text);
         return;
     }
-    bool anew = grouped->anew;
-    finish(grouped);
-    if (anew)
-        begin(grouped);
+    end_scan(grouped);
 }
 
 /* ---- groups without members ---- */

@@ -9,6 +9,7 @@
 #define EVB_REDIS_GROUPED_H
 #include "base/sha1.h"
 #include "base/map.h"
+#include "redis/history/recovery.h"
 #include "redis/history/stream.h"
 
 struct evb_lost_group { /* borrowed texts; nobody has been a member of it for group.ttl */
@@ -41,8 +42,10 @@ struct evb_grouped {
     struct evb_stream *stream; /* borrowed: the registry's key; NULL: without Redis */
     struct evb_asks *asks;     /* borrowed */
     struct evb_grouped_hooks hooks;
-    char *control; /* owned: the channel on which members tell */
+    char *control;                       /* owned: the channel on which members tell */
+    const struct evb_recovery *recovery; /* borrowed: its hooks report gaps */
 
+    char epoch[EVB_EPOCH_TEXT]; /* of the history when `types` was read; "": not known */
     struct evb_group_types types;
     struct evb_group_types next; /* the same, while it is read */
     int64_t interval_ms;         /* of the heartbeat */
@@ -63,6 +66,8 @@ void evb_grouped_lost(struct evb_grouped *grouped);
 void evb_grouped_clear(struct evb_grouped *grouped); /* forgets the groups, without a warning */
 bool evb_grouped_is_known(const struct evb_grouped *grouped);
 void evb_grouped_read(struct evb_grouped *grouped); /* once more, if it is being read */
+/* After a barrier: if the history has been replaced, the next heartbeat reads the registry. */
+void evb_grouped_check_epoch(struct evb_grouped *grouped);
 /* The registry has it, and what was read before was asked before. */
 void evb_grouped_add(struct evb_grouped *grouped, const char *channel, const char *group);
 /* Calls `fn` with the channel of each known group of this name; with none if memory is short. */

@@ -458,6 +458,8 @@ START_TEST(truncated_while_open)
     bus = OFFLINE(nowhere, NULL);
     ck_assert_int_eq(evbus_stat(bus, "outbox_events"), EACH);
     ck_assert_int_eq(warnings, 2);
+    ck_assert_int_eq(evbus_stat(bus, "failed_redis"), EACH);
+    expect_accounts(bus);
     bus_end(bus);
 }
 END_TEST

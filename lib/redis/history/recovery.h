@@ -29,6 +29,9 @@ struct evb_recovery_hooks {
     /* Takes the place of gap() for a rollback. True: the entries after lost->resume must be read,
      * because they may show that nothing was lost. May be NULL. */
     bool (*rolled_back)(const struct evb_gap *gap, const struct evb_lost *lost, void *user);
+    /* Redis has lost a group of this channel. Returns its type, within `channel`, if that needs a
+     * gap; else NULL. May be NULL. */
+    const char *(*lost_group_type)(struct evb_text channel, void *user);
 };
 
 struct evb_recovery_settings {

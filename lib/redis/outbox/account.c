@@ -8,6 +8,7 @@
 #include "local/flow.h"
 #include <evbus.h>
 #include <stdio.h>
+#include <string.h>
 
 /* ---- admission ---- */
 
@@ -269,9 +270,17 @@ static const char *take_message(struct evb_loss_message *why, int64_t events, ch
     return out;
 }
 
-int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
+void evb_account_explain_rollback(int64_t events, char *text, size_t room)
 {
-    struct evb_losses *lost = &account->lost;
+    snprintf(text, room,
+             "Redis has lost up to %lld acknowledged %s, which may have been delivered: set "
+             "publish.replicas for failovers, and appendonly yes with appendfsync always for "
+             "crashes (failover.window resends only what fits into the outbox)",
+             (long long)events, evb_plural(events, "event", "events"));
+}
+
+static int take_dropped(struct evb_losses *lost, char text[EVB_LOST_TEXT])
+{
     const int refusal = atomic_load(&lost->refusal);
     char refused[sizeof lost->why_refused.text], limited[sizeof refused];
     const struct {
@@ -310,6 +319,19 @@ int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
     snprintf(text, EVB_LOST_TEXT, "%lld %s dropped: %s", (long long)all,
              evb_plural(all, "event was", "events were"), causes);
     return code;
+}
+
+int evb_account_lost(struct evb_account *account, char text[EVB_LOST_TEXT])
+{
+    int code = take_dropped(&account->lost, text);
+    int64_t events = atomic_exchange(&account->lost.rolled_back, 0);
+    if (events == 0)
+        return code;
+    char rollback[EVB_LOST_TEXT];
+    size_t length = code ? strlen(text) : 0;
+    evb_account_explain_rollback(events, rollback, sizeof rollback);
+    snprintf(text + length, EVB_LOST_TEXT - length, "%s%.300s", code ? "; " : "", rollback);
+    return code ? code : EVBUS_EREMOTE;
 }
 
 int evb_account_fail_lost(struct evb_account *account)

@@ -33,6 +33,7 @@ struct evb_losses {
     struct evb_loss_message why_refused, why_limited;
     /* all events that were pending when the bus closed */
     _Atomic int64_t unsent, unanswered;
+    _Atomic int64_t rolled_back; /* at most: acknowledged, then lost by Redis */
 };
 
 struct evb_account {
@@ -108,6 +109,8 @@ void evb_account_lose(struct evb_account *account, int64_t events, int error);
 /* The same for events that Redis refused (EVBUS_EFULL: a group's backlog limit). Loop only. */
 void evb_account_lose_refused(struct evb_account *account, int64_t events, int error,
                               const char *message);
+/* Writes the message for acknowledged events that Redis has lost, with the remedy. */
+void evb_account_explain_rollback(int64_t events, char *text, size_t room);
 /* Returns 0 if no event was dropped since the last call. Otherwise returns the code of the cause,
  * such as EVBUS_EFULL, and writes a message with counts, causes and the settings to change. */
 enum { EVB_LOST_TEXT = 500 };

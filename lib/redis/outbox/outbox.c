@@ -49,6 +49,13 @@ static void remove_item(struct evb_outbox *outbox, struct evb_item *item)
     evb_item_free(item);
 }
 
+/* The acknowledged item can no longer be resent. */
+static inline void note_discarded(struct evb_outbox *outbox, const struct evb_item *item)
+{
+    if (item->scripted && !item->past && item->sent != EVB_ITEM_UNSENT)
+        outbox->discarded.last = evb_item_last_seq(item);
+}
+
 /* ---- the failover window ---- */
 
 void evb_outbox_drop(struct evb_outbox *outbox, struct evb_item *item)
@@ -72,6 +79,7 @@ void evb_outbox_trim(struct evb_outbox *outbox)
                 break;
             held_ms = evb_clock_rough_ms() - item->accepted_ms;
         }
+        note_discarded(outbox, item);
         evb_outbox_drop(outbox, item);
     }
     if (window->worked_ms != window->trimmed_ms || held_ms < window->length_ms)
@@ -254,6 +262,7 @@ void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int64_t
         evb_window_add(&outbox->window, item);
         outbox->passed[EVB_FIND_WINDOW] = &outbox->items;
     } else {
+        note_discarded(outbox, item);
         remove_item(outbox, item);
     }
     if (!outbox->answering)
@@ -317,6 +326,7 @@ void evb_outbox_report(struct evb_outbox *outbox, struct evb_item *item)
 void evb_outbox_abandon(struct evb_outbox *outbox, int error)
 {
     outbox->refused = outbox->stored = 0;
+    outbox->discarded.last = 0;
     while (!evb_list_empty(&outbox->items)) {
         struct evb_item *item = evb_item_of(outbox->items.next);
         bool failed = item->sent == EVB_ITEM_UNSENT && !item->slot;

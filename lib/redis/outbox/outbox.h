@@ -50,6 +50,19 @@ enum evb_outbox_cursor {
     EVB_OUTBOX_CURSORS
 };
 
+/* The sequence numbers of this process's acknowledged events that have left the outbox. Only those
+ * of script calls count, because only these move the mark. */
+struct evb_discarded {
+    /* loop only */
+    uint64_t last;                        /* 0: there are none */
+    uint64_t reported_after, reported_to; /* the range of the latest reported loss */
+    bool unchecked;                       /* against the mark, since the connection was lost */
+
+    /* any thread */
+    _Atomic uint64_t answered; /* the highest number that Redis has answered */
+    _Atomic uint64_t flushed;  /* `answered` when the program's last flush ended */
+};
+
 struct evb_outbox {
     /* fixed after init */
     struct evb_account *account; /* borrowed: the bus's */
@@ -79,6 +92,7 @@ struct evb_outbox {
     uint64_t accepted_seq;    /* under the lock of `spool`: the last number assigned */
     atomic_int up;            /* the link is READY */
     struct evb_window window; /* acknowledged events; they yield room to the others */
+    struct evb_discarded discarded;
 
     /* loop only */
     struct evb_id_index by_id;
@@ -185,6 +199,11 @@ const char *evb_outbox_unchecked(struct evb_outbox *outbox);
 /* Queues that publisher's events which the server lacks: those above its `mark` (0: it has none),
  * and those without a mark if the server is another one (`moved`). Returns how many. */
 int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved);
+/* Reports the discarded events above this process's `mark` (0: it has none), each only once.
+ * `idle_ms` have passed since the mark was last written. */
+void evb_outbox_check_discarded(struct evb_outbox *outbox, uint64_t mark, int64_t idle_ms);
+/* A flush returns its result: losing the events answered so far fails no later one. Any thread. */
+void evb_outbox_note_flush(struct evb_outbox *outbox);
 /* Adds an item that counts in `unconfirmed` to `unconfirmed_types`. */
 void evb_outbox_note_type(struct evb_outbox *outbox, const struct evb_item *item);
 void evb_outbox_confirm_master(struct evb_outbox *outbox);

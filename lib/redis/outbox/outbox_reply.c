@@ -215,6 +215,8 @@ bool evb_answer_call(struct evb_outbox *outbox, const struct evb_reply *reply, c
     for (size_t i = 2; i < reply->count && (item = oldest(outbox)); i++)
         for (size_t left = item->bundle; left > 0 && (item = oldest(outbox)); left--)
             take_result(outbox, item, reply->item[i], &position, keep);
+    if (!outbox->past && outbox->told_seq > atomic_load(&outbox->discarded.answered))
+        atomic_store_explicit(&outbox->discarded.answered, outbox->told_seq, memory_order_relaxed);
     evb_outbox_finish_flushes(outbox);
     return true;
 }

@@ -1,5 +1,5 @@
 /* outbox_rewind.c - resending: events that Redis may lack are queued again, where they are in the
- * sequence. Loop only. */
+ * sequence. Those that have left the outbox are reported. Loop only. */
 #include "base/clock.h"
 #include "base/drop.h"
 #include "redis/outbox/outbox.h"
@@ -45,6 +45,7 @@ static void rewind_item(struct evb_outbox *outbox, struct evb_item *item)
 
 void evb_outbox_link_lost(struct evb_outbox *outbox)
 {
+    outbox->discarded.unchecked = true;
     if (outbox->written_count == 0 && !outbox->checked)
         return; /* nothing has changed since the last time */
     EVB_LIST_EACH(&outbox->items, node)
@@ -101,6 +102,52 @@ int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved)
     outbox->checked = true;
     evb_outbox_reset_cursors(outbox);
     return lacking;
+}
+
+/* How many discarded numbers above `after` no report has covered. */
+static int64_t count_unreported(const struct evb_discarded *discarded, uint64_t after)
+{
+    int64_t all = (int64_t)discarded->last - (int64_t)after;
+    int64_t reported = (int64_t)discarded->reported_to -
+                       evb_max((int64_t)after, (int64_t)discarded->reported_after);
+    return evb_max(0, all - evb_max(0, reported));
+}
+
+static void report_rollback(struct evb_outbox *outbox, uint64_t mark, int64_t events)
+{
+    char text[EVB_LOST_TEXT];
+    uint64_t flushed = atomic_load(&outbox->discarded.flushed);
+    if (outbox->window.length_ms > 0)
+        atomic_fetch_add(&outbox->account->lost.rolled_back,
+                         count_unreported(&outbox->discarded, flushed > mark ? flushed : mark));
+    evb_count(outbox->metrics, EVB_COUNT_rolled_back, events);
+    evb_account_explain_rollback(events, text, sizeof text);
+    evb_log_last_resort(outbox->log, text);
+    evb_log(outbox->log, EVBUS_LOG_WARNING, "%s", text);
+}
+
+void evb_outbox_check_discarded(struct evb_outbox *outbox, uint64_t mark, int64_t idle_ms)
+{
+    struct evb_discarded *discarded = &outbox->discarded;
+    int64_t events = mark < discarded->last ? count_unreported(discarded, mark) : 0;
+    if (events == 0)
+        return;
+    if (mark > 0)
+        report_rollback(outbox, mark, events);
+    else if (idle_ms <= MARK_LIVES_MS)
+        evb_log(
+            outbox->log, EVBUS_LOG_WARNING,
+            "Redis has no record of this bus's earlier events: it restarted, failed over, was "
+            "flushed or evicts keys. Any that were still undelivered may be lost: set "
+            "appendonly yes and maxmemory-policy noeviction, and publish.replicas for failovers");
+    if (mark < discarded->reported_after || mark > discarded->reported_to)
+        discarded->reported_after = mark;
+    discarded->reported_to = discarded->last;
+}
+
+void evb_outbox_note_flush(struct evb_outbox *outbox)
+{
+    atomic_store(&outbox->discarded.flushed, atomic_load(&outbox->discarded.answered));
 }
 
 void evb_outbox_note_type(struct evb_outbox *outbox, const struct evb_item *item)

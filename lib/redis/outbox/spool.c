@@ -19,6 +19,7 @@ struct evb_spool {
     enum evb_spool_sync sync;
     pthread_t syncer;
     bool syncs; /* `syncer` is running */
+    uint64_t damaged;
 
     pthread_mutex_t lock;
     pthread_cond_t changed;
@@ -98,6 +99,7 @@ static int open_parts(struct evb_spool *spool, const struct evb_spool_settings *
                 return found;
             continue;
         }
+        spool->damaged += part->scan.damaged;
         evb_ring_repair(part, 0, spool->log);
         if (part->pending)
             spool->part_count++;
@@ -242,6 +244,7 @@ int evb_spool_open(struct evb_spool **out, const struct evb_spool_settings *sett
     int error = evb_ring_open(&spool->ring, set.path, true);
     error = error ? error : evb_ring_read(&spool->ring, set.room);
     error = error ? error : open_parts(spool, &set); /* empty ones free their disk space first */
+    spool->damaged += spool->ring.scan.damaged;
     error = error ? error : evb_ring_repair(&spool->ring, set.room, log);
     if (!error && set.sync == EVB_SPOOL_INTERVAL)
         error = start_syncer(spool);
@@ -250,6 +253,11 @@ int evb_spool_open(struct evb_spool **out, const struct evb_spool_settings *sett
     else
         *out = spool;
     return error;
+}
+
+uint64_t evb_spool_damaged(const struct evb_spool *spool)
+{
+    return spool->damaged;
 }
 
 void evb_spool_release(struct evb_spool *spool)

@@ -37,6 +37,8 @@ struct evb_spool;
 /* Returns 0 and `*spool`, or an error whose message names the file. */
 int evb_spool_open(struct evb_spool **spool, const struct evb_spool_settings *settings,
                    struct evb_log *log);
+/* About how many events were found damaged, and logged, when it was opened. */
+uint64_t evb_spool_damaged(const struct evb_spool *spool);
 /* Lets another bus open the file, without waiting for the disk. NULL is fine. Loop only. */
 void evb_spool_release(struct evb_spool *spool);
 /* Records that are not done stay in the file, and all slots are freed. NULL is fine. */

@@ -508,8 +508,10 @@ static void on_fence_reply(const struct evb_reply *reply, void *user)
         evb_stream_set_full(&redis->stream, (facts && redis->stream.facts.full) ||
                                                 evb_subs_are_deaf(&redis->subs) ||
                                                 evb_stream_is_blocked(&redis->stream));
-    if (facts)
+    if (facts) {
+        evb_grouped_check_epoch(&redis->grouped);
         evb_recovery_facts(&redis->recovery);
+    }
     if (rc == 0 && fence->put_off && evb_redis_state(redis) == EVB_REDIS_HANDSHAKE) {
         rc = EVBUS_EAWAY; /* no heartbeat brings another one yet: a server that still loads, say */
         snprintf(why, sizeof why, "%s",
@@ -953,6 +955,7 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
                                        redis};
     if (evb_grouped_init(&redis->grouped, &redis->stream, &redis->asks, &groups) != 0)
         return EVBUS_ENOMEM;
+    redis->grouped.recovery = &redis->recovery;
     redis->outbox.grouped = evb_grouped_count;
     redis->outbox.groups = &redis->grouped;
     size_t frame = settings->max_frame;

@@ -11,6 +11,11 @@
 
 /* ---- what a failover has lost ---- */
 
+static uint64_t read_mark(const struct evb_reply *reply)
+{
+    return evb_reply_fits(reply, "$") ? strtoull(reply->text, NULL, 10) : 0;
+}
+
 /* A publisher's mark: the number of its last event that the server has (append.lua). After an error
  * all its events are resent, and the script skips the duplicates. */
 static void on_mark(const struct evb_reply *reply, void *user)
@@ -18,8 +23,7 @@ static void on_mark(const struct evb_reply *reply, void *user)
     struct evb_redis *redis = user;
     if (!reply)
         return;
-    uint64_t mark = evb_reply_fits(reply, "$") ? strtoull(reply->text, NULL, 10) : 0;
-    int64_t events = evb_outbox_check(&redis->outbox, mark, evb_redis_has_moved(redis));
+    int64_t events = evb_outbox_check(&redis->outbox, read_mark(reply), evb_redis_has_moved(redis));
     if (events > 0)
         evb_log(redis->log, EVBUS_LOG_INFO,
                 "redis: %lld %s that the last master had acknowledged will be resent",
@@ -28,15 +32,32 @@ static void on_mark(const struct evb_reply *reply, void *user)
     redis->proceed(redis, 0, NULL);
 }
 
+static void on_own_mark(const struct evb_reply *reply, void *user)
+{
+    struct evb_redis *redis = user;
+    if (!reply)
+        return;
+    redis->outbox.discarded.unchecked = false;
+    if (reply->kind != EVB_REPLY_ERROR)
+        evb_outbox_check_discarded(&redis->outbox, read_mark(reply),
+                                   evb_clock_mono_ms() - redis->stream.appended_ms);
+    on_mark(reply, redis);
+}
+
 bool evb_redis_restore(struct evb_redis *redis)
 {
     const char *words[] = {"GET", redis->stream.keys[EVB_KEY_MARK], NULL};
-    const char *node = redis->asks_mark ? NULL : evb_outbox_unchecked(&redis->outbox);
+    if (redis->asks_mark)
+        return false;
+    const char *node = evb_outbox_unchecked(&redis->outbox), *own = redis->stream.set.node;
+    if (!node && redis->outbox.discarded.unchecked && redis->outbox.discarded.last)
+        node = own;
     if (!node)
-        return !redis->asks_mark;
+        return true;
+    bool is_own = memcmp(node, own, EVB_NODE_LENGTH) == 0;
     evb_stream_speak_for(&redis->stream, node);
     redis->asks_mark = true;
-    evb_asks_send(&redis->asks, words, on_mark, redis);
+    evb_asks_send(&redis->asks, words, is_own ? on_own_mark : on_mark, redis);
     evb_link_flush(&redis->publisher.link);
     return false;
 }

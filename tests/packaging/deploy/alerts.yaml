@@ -110,6 +110,21 @@ tests:
                 shop (a) has lost about 20 events in 5 minutes. Location: outbox, reason: age. See
                 "Events were lost in an outage".
 
+  - name: Redis loses acknowledged events
+    interval: 15s
+    input_series:
+      - {series: 'evbus_events_rolled_back_total{instance="a",bus="shop"}', values: 0x10 20x20}
+      - {series: 'evbus_events_rolled_back_total{instance="b",bus="shop"}', values: 0x30}
+    alert_rule_test:
+      - alertname: EvbusEventsRolledBack
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a, bus: shop}
+            exp_annotations:
+              summary: >-
+                Redis has lost acknowledged events of shop (a), which may have been delivered. See
+                "Events were lost in an outage".
+
   - name: a gap, a dead letter, a refused subscription
     interval: 15s
     input_series:
