@@ -27,6 +27,7 @@ SHARED_KINDS = ("durable", "leader", "group", "claim")
 CONFLICT_WARNINGS = {"key": "members use both key=|the backlog was queued with key=",
                      "group.reclaim": "members reclaim events after both"}
 OVERFLOW_WARNING = r"(\S+): \d+ events? will be redelivered, .* overflowed the outbox"
+LOSS_WARNING = "Redis has lost up to|Redis has no record of this bus"
 
 
 class Journal:
@@ -75,6 +76,7 @@ class Process:
     mode_changes: list[float] = field(default_factory=list)  # including those that are too brief for a tick
     conflicts: set[tuple[str, str]] = field(default_factory=set)  # the groups and options that it has warned about
     overflows: set[str] = field(default_factory=set)  # the patterns whose follow-ups overflowed its outbox
+    loss_reports: list[float] = field(default_factory=list)  # when it warned that Redis had forgotten its events
     disputes: list[Span] = field(default_factory=list)  # a member with a shorter group.reclaim could take its jobs
 
     @property
@@ -468,6 +470,8 @@ class ProcessReader(Reader):
                 self.process.conflicts.add((match[1], option))
         if match := re.search(OVERFLOW_WARNING, " ".join(words)):
             self.process.overflows.add(match[1])
+        if re.search(LOSS_WARNING, " ".join(words)):
+            self.process.loss_reports.append(self.at)
 
     def on_publish(self, event_id: str, kind: str, event_type: str, key: str, thread: str, delay_ms: str) -> None:
         self.run.events[event_id] = Event(event_id, self.process, self.at, kind, event_type, key, thread,

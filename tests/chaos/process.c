@@ -923,8 +923,8 @@ int main(int argc, char **argv)
             evbus_queue_free(s->queue);
     }
     static const char *const statistics[] = {
-        "evicted", "gaps",   "outbox_events", "received",   "replayed",
-        "handled", "failed", "pulled",        "group_dead", "group_deliveries"};
+        "evicted", "gaps",   "outbox_events", "received",         "replayed",   "handled",
+        "failed",  "pulled", "group_dead",    "group_deliveries", "rolled_back"};
     for (size_t i = 0; i < sizeof statistics / sizeof statistics[0]; i++)
         record("statistic %s %lld", statistics[i], (long long)evbus_stat(bus, statistics[i]));
     record_metrics("evbus_events_");

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from itertools import combinations
 from math import inf
 
-from facts import Finding, calls_of, has_warned, members, overlaps, rollback_spans, survived, teams, troubles_of
+from facts import (Finding, calls_of, has_warned, members, overlaps, rollback_spans, rollbacks, survived, teams,
+                   troubles_of)
 from logs import Call, Event, Process, Run, Span, Subscription
 from rules_jobs import Team, is_calm, operations_on, stored_by, was_recorded
 
@@ -15,6 +16,7 @@ Bounds = tuple[float, float]
 SETTLING_TICKS = 30  # for a result or a timeout to be counted
 REFUSED_TICKS = 30  # to notice a closed connection and fail to open another; the backoff is at most a second
 SILENT_TICKS = 200  # longer than any takeover
+REPLICATION_SECONDS = 1  # by which a replica on a busy machine may lag before it is cut off
 # Of a job that had used up its attempts before it reached the member, in a release and now.
 EXHAUSTED_REASON = ("it was given out", "it reached the maximum")
 METRICS = {"received": ("events_received_total", "redis"), "replayed": ("events_received_total", "history"),
@@ -151,6 +153,32 @@ def counts_are_true(run: Run) -> Iterator[Finding]:
             if process.metrics.get(metric) != process.statistics.get(name):
                 yield Finding(f"{process.name} has the metric {metric} at {process.metrics.get(metric)}, but counted "
                               f"{process.statistics.get(name)} {name}", [process])
+
+
+def met_failover(run: Run, published: float, answered: float, by: float) -> bool:
+    return published < by and overlaps(rollback_spans(run), published, min(by, answered + REPLICATION_SECONDS))
+
+
+def may_be_forgotten(run: Run, event: Event, by: float) -> bool:
+    """Whether a failover had removed it for good by then. Without a position, only its times can show that."""
+    if event.at > by or event.kind == "event" and event.id in run.stored:
+        return False
+    if event.positions and event.kind != "scheduled":
+        return any(failover.cut < by for failover, _ in rollbacks(run, event))
+    return met_failover(run, event.at, event.reports[0][0] if event.reports else inf, by)
+
+
+def loss_reports_are_true(run: Run) -> Iterator[Finding]:
+    """A publisher reports that Redis has forgotten its events only if Redis has, and counts none without a warning."""
+    for process in run.processes.values():
+        events = [event for event in run.events.values() if event.publisher is process]
+        offers = [offer for offer in run.offers.values() if offer.process is process]
+        for at in process.loss_reports:
+            if not any(may_be_forgotten(run, event, at) for event in events) and \
+                    not any(met_failover(run, offer.at, offer.reported, at) for offer in offers):
+                yield Finding(f"{process.name} reported a loss, but Redis had lost none of its events", [process])
+        if process.statistics.get("rolled_back", 0) > 0 and not process.loss_reports:
+            yield Finding(f"{process.name} counted rolled-back events without a warning", [process])
 
 
 def figures_are_true(run: Run) -> Iterator[Finding]:

@@ -84,6 +84,7 @@ ROLLBACK = ["journal 2.5 outage", "journal 2.5 cut", "journal 3.5 kept 0 2000-1"
 SILENTLY_LOST = ROLLBACK + ["-stored p.1:2"]
 LOST = SILENTLY_LOST + [gap(2, 4, "rolled-back")]
 NO_WINDOW = ["p.1 0 setting failover.window 0"]
+LOSS_REPORT = ["p.1 5 log 2 p.1: Redis has lost up to 1 acknowledged event"]
 TRIMMED = ["-stored p.1:1", "journal 5 trimmed 0 3000-2"]
 SMALL_HISTORY = ["p.1 0 setting history.max.events 150", "p.1 0 setting history.max.bytes 65536"]
 SCHEDULED = ["journal 0 partition s 0", "p.1 2 publish p.1:3 scheduled s 0 0 1000", "p.1 2 published p.1:3 2",
@@ -422,6 +423,11 @@ CASES: list[tuple[str, list[str], str]] = [
     ("the window ends with the process", LOST + killed("p.1", 3.4), ""),
     ("the window stays in the file", LOST + killed("p.1", 3.4) + ["p.1 0 setting outbox.file f"],
      "acknowledged-is-kept"),
+    ("a true report of a loss", LOST + NO_WINDOW + LOSS_REPORT, ""),
+    ("a report of a loss without a failover", LOSS_REPORT, "loss-reports-are-true"),
+    ("a report of a loss after a lossless failover", ROLLBACK + LOSS_REPORT, "loss-reports-are-true"),
+    ("a report of another's loss", LOST + NO_WINDOW + ["d.1 5 log 2 d.1: Redis has no record of this bus's events"],
+     "loss-reports-are-true"),
     ("a silent rollback", SILENTLY_LOST + NO_WINDOW, "rollbacks-are-reported"),
     ("an event missed in a silent rollback", SILENTLY_LOST + NO_WINDOW + ["-plain p.1:2"], "remote-delivery"),
     ("an event missed in a reported rollback", LOST + NO_WINDOW + ["-plain p.1:2"], ""),

@@ -42,7 +42,7 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     shared.fencing_tokens, jobs.retries_keep_their_delay, jobs.attempts_are_counted, jobs.letters_tell_why,
     jobs.hung_jobs_time_out, jobs.pause_holds, jobs.purge_removes_backlog, jobs.limit_is_true, *RESTING_RULES,
     honesty.counts_are_true, honesty.stalled_is_not_healthy, honesty.conflicts_are_reported,
-    sharing.no_idling_beside_work, shared.retries_in_place,
+    sharing.no_idling_beside_work, shared.retries_in_place, honesty.loss_reports_are_true,
 ]}
 
 
