@@ -59,8 +59,8 @@ end
 local done, mark, refused = read_mark(mark_key, first, events)
 if ARGV[1] ~= mark and ARGV[1] + 0 > done then return redis.error_reply('ORDER an event before these is missing') end
 
--- Find the groups.
-local has_groups, groups, serves_patterns = call('HGET', KEYS[5], ''), nil, false
+-- Find the groups. If `told` has the 40 digits of a digest, the publisher knows that there are some.
+local has_groups, groups, serves_patterns = #ARGV[3] > 40 and '1' or call('HGET', KEYS[5], ''), nil, false
 if has_groups == '1' then
   --@include history/includes/append_registry.lua
 elseif has_groups and tags then
