@@ -32,9 +32,9 @@ local row = redis.call('HMGET', state, 'at', 'by', 'till', 'heard', 'next', 'orp
 local saved = {at = row[1], by = row[2], heard = row[4], next = row[5], orphans = row[6], key = row[9],
                skipped = row[7], lost = row[10], unstored = row[11]}
 if key_option == '' then key_option = saved.key or 'none' end
-local past = redis.call('HMGET', history_state, 'last', 'fanned', 'unstored')
-local last, fanned, unstored = past[1], past[2], past[3]
-if not last then
+local past = redis.call('HMGET', history_state, 'last', 'fanned', 'unstored', 'epoch')
+local last, fanned, unstored, epoch = past[1] or '0-0', past[2], past[3], past[4]
+if last == '0-0' and not epoch then -- the state was evicted, and no heartbeat has restored it
   --@include history/includes/newest.lua
   last = newest(history)
 end

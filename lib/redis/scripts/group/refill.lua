@@ -16,8 +16,7 @@
 --@include includes/unfold.lua
 local registry, stream = KEYS[1], KEYS[2]
 local known = redis.call('HMGET', KEYS[3], 'last', 'fanned', 'large')
---@include history/includes/newest.lua
-local last, large = known[1] or newest(stream), tonumber(known[3] or 0)
+local last, large = known[1] or '0-0', tonumber(known[3] or 0)
 local from = fanned_from(registry, known[2], last)
 --@include includes/now.lua
 --@include group/includes/catch_up.lua

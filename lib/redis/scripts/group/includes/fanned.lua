@@ -2,7 +2,7 @@
 -- (position.lua). `fanned` and `last` are from the history's state. Redis can evict that, so the registry has a copy.
 
 local function fanned_from(registry, fanned, last)
-  fanned = fanned or redis.call('HGET', registry, '(fanned)')
+  fanned = fanned or last ~= '0-0' and redis.call('HGET', registry, '(fanned)')
   local space = fanned and string.find(fanned, ' ', 1, true)
   return space and string.sub(fanned, space + 1) == last and string.sub(fanned, 1, space - 1) or last
 end
