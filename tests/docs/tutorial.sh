@@ -47,8 +47,9 @@ printed() { # printed TEXT; a query is repeated, because it may have come before
 or_output() { "$@" || ! cat output; }
 logs_nothing() { ! grep 'Z warning evbus' output | grep -vF "$stall_warning"; }
 
+export EVBUS_REDIS_URL=unix://$work/no-server # the README leaves a URL in the shell
 mkdir "$work/blocks" && cd "$work" || exit 1
-sed -n "s/6390/$(free_ports 1)/; /^## Step 1/,/^## Production/p" "$top/man/evbus.7.md" |
+sed -n "s/6390/$(free_ports 1)/; /^## Description/,/^## Production/p" "$top/man/evbus.7.md" |
     awk '/^```/ { file = file ? "" : sprintf("blocks/%02d.%s", ++n, substr($0, 4)); next } file { print >file }'
 for block in blocks/*; do
     read -r first <"$block"
