@@ -36,6 +36,7 @@ START_TEST(status_follows_the_report)
     answers(ask(NULL, confirmed, local_event), "201", "\"redis\":false");
     answers(ask(NULL, confirmed, "{\"type\":\"evbus.a\"}"), "400", "reserved");
     answers(ask(NULL, "/api/events/publish?confirm=true", event), "400", "yes or no");
+    answers(ask(NULL, "/api/events/publish?confirm", event), "400", "yes or no");
     answers(ask(NULL, "/api/events/publish?confirm=no", event), "201", "");
     answers(ask(NULL, "/stats", NULL), "200", "\"waiting\":0,");
     ends_well();

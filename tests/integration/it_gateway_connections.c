@@ -199,22 +199,28 @@ END_TEST
 /* The client that ignores its ping is closed after 45 seconds, and the others outlast it. */
 START_TEST(only_unresponsive_connections_time_out)
 {
-    static const char pong[] = "\x8a\x81\0\0\0\0?";
+    static const char pong[] = "\x8a\x81\0\0\0\0?", empty_pong[] = "\x8a\x80\0\0\0\0";
     static const char again[] = "GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n";
     start(NULL);
     struct web *idle = web_get(port, "/health/live", "");
     web_read(idle, "{\"live\":true}");
+    struct web *terse = web_socket(port, "/ws", "");
     struct web *alive = web_socket(port, "/ws", ""), *silent = web_socket(port, "/ws", "");
     nap_us(20000000);
+    web_read(terse, "\x89\x01?");
+    ck_assert_int_gt(send(terse->fd, empty_pong, sizeof empty_pong - 1, MSG_NOSIGNAL), 0);
     web_read(alive, "\x89\x01?");
     ck_assert_int_gt(send(alive->fd, pong, sizeof pong - 1, MSG_NOSIGNAL), 0);
     ck_assert(web_is_over(silent));
+    web_say(terse, "{\"type\":\"ping\"}");
+    web_expect(terse, "{\"type\":\"pong\"...");
     web_say(alive, "{\"type\":\"ping\"}");
     web_expect(alive, "{\"type\":\"pong\"...");
     ck_assert_int_gt(send(idle->fd, again, sizeof again - 1, MSG_NOSIGNAL), 0);
     web_read(idle, "{\"live\":true}");
     web_free(idle);
     web_free(alive);
+    web_free(terse);
     web_free(silent);
     ends_well();
 }

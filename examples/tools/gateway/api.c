@@ -128,7 +128,9 @@ static bool fill_event(struct request *request, evbus_event *event, const json_t
 static bool read_confirm(struct request *request, bool local_only, bool *confirm)
 {
     char value[8] = "no";
-    request_parameter(request, "confirm", value, sizeof value);
+    if (!request_parameter(request, "confirm", value, sizeof value) &&
+        request_has_bare_parameter(request, "confirm"))
+        value[0] = '\0';
     *confirm = strcmp(value, "yes") == 0;
     if (!*confirm && strcmp(value, "no") != 0)
         request_refuse(request, 400, "confirm must be yes or no");

@@ -299,12 +299,28 @@ static bool is_socket_full(const struct client *client)
     return poll(&socket, 1, 0) == 0;
 }
 
+/* Some clients answer every ping with an empty pong, which only the kernel can report. */
+static bool has_sent_recently(const struct client *client)
+{
+#ifdef __linux__
+    struct tcp_info info;
+    socklen_t size = sizeof info;
+    return getsockopt(lws_get_socket_fd(client->wsi), IPPROTO_TCP, TCP_INFO, &info, &size) == 0 &&
+           info.tcpi_last_data_recv < PING_S * 1000;
+#else
+    (void)client;
+    return false;
+#endif
+}
+
 static void count_silence(struct client *client)
 {
     client->silent_s++;
     if (client->silent_s == PING_S) {
         client->needs_ping = true;
         lws_callback_on_writable(client->wsi);
+    } else if (client->silent_s == HANG_UP_S && has_sent_recently(client)) {
+        client->silent_s = HANG_UP_S - PING_S;
     } else if (client->silent_s == HANG_UP_S) {
         client_cut(client);
         client->closing = "it did not answer a ping";

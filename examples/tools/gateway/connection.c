@@ -138,7 +138,9 @@ void connections_on_accept(struct lws *listener)
 
 void connections_evict_idle(void)
 {
-    int excess = connections.count - (connections.limit - connections.limit / FREE_SHARE);
+    bool is_full = connections.count >= connections.limit; /* any number of clients may wait */
+    int wanted_free = connections.limit / (is_full ? 2 : FREE_SHARE);
+    int excess = connections.count - (connections.limit - wanted_free);
     for (struct connection *at = first_in(PHASE_IDLE); at && excess > 0; at = next_of(at)) {
         if (now_ms() - at->since_ms < MIN_IDLE_MS)
             break;

@@ -321,6 +321,16 @@ const char *request_parameter(struct request *request, const char *name, char *v
     return found || !synonym ? found : find_parameter(request, synonym, value, room);
 }
 
+bool request_has_bare_parameter(struct request *request, const char *name)
+{
+    char any[HEADER_BYTES];
+    for (int i = 0;
+         lws_hdr_copy_fragment(request->wsi, any, sizeof any, WSI_TOKEN_HTTP_URI_ARGS, i) >= 0; i++)
+        if (strcmp(any, name) == 0)
+            return true;
+    return false;
+}
+
 const char *body_type_key(const json_t *body)
 {
     return !json_object_get(body, "type") && json_object_get(body, "eventType") ? "eventType"

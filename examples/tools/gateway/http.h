@@ -70,6 +70,7 @@ void request_wait_for_search(struct request *request, struct job *job);
 void request_suspend(struct request *request, struct job *job);
 /* A parameter of the URL; NULL: it is not there. "type" and "eventType" stand in for each other. */
 const char *request_parameter(struct request *request, const char *name, char *value, size_t room);
+bool request_has_bare_parameter(struct request *request, const char *name); /* without "=" */
 
 /* The key of the event type in a JSON body: "type" or, without that, "eventType". */
 const char *body_type_key(const json_t *body);

@@ -116,10 +116,14 @@ static void reload(struct gateway *gateway)
     if (!settings->cert)
         return;
     const char *reason = certificate_check(settings->cert, settings->key);
-    if (reason)
+    if (reason) {
         fprintf(stderr, "evbus-gateway: keeping the current certificate: %s\n", reason);
-    else
-        lws_tls_cert_updated(gateway->context, settings->cert, settings->key, NULL, 0, NULL, 0);
+        return;
+    }
+    lws_tls_cert_updated(gateway->context, settings->cert, settings->key, NULL, 0, NULL, 0);
+    if (!settings->quiet)
+        fprintf(stderr, "evbus-gateway: reloaded the certificate; if its key has another "
+                        "algorithm, restart the gateway\n");
 }
 
 static int read_signal(struct gateway *gateway)
