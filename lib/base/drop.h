@@ -122,6 +122,8 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
     const evbus_sub *sub;
     const char *reason;      /* that the program gave for a failure */
     int64_t size, max_bytes; /* of the event that arrived at a backlog, and that backlog's limit */
+
+    const evbus_event *failed; /* the event that a handler or consumer has failed with */
 };
 
 void evb_drop(struct evb_metrics *metrics, const struct evb_drop *drop);

@@ -42,6 +42,7 @@ __attribute__((format(printf, 2, 0))) static void set_last(int code, const char 
     evb_secret_mask_message(last.text);
     last.code = code;
     last.missing = 0;
+    last.is_new = true;
     evb_fail_by_obstacle(EVBUS_OBSTACLE_NONE, 0);
 }
 
@@ -102,7 +103,13 @@ int evb_fail_null(int missing, const char *format, ...)
     else
         set_last(EVBUS_EINVAL, format, args);
     va_end(args);
+    last.is_new = true;
     return EVBUS_EINVAL;
+}
+
+bool *evb_failure_flag(void)
+{
+    return &last.is_new;
 }
 
 struct evb_failure evb_failure_keep(void)
@@ -148,5 +155,6 @@ int evbus_set_error(int code, const char *message)
     struct evb_failure failure = {.code = code}; /* a copy: `message` may point into `last` */
     snprintf(failure.text, sizeof failure.text, "%s", message);
     last = failure;
+    last.is_new = true;
     return code;
 }

@@ -1,6 +1,7 @@
 /* err.h - this thread's last failure: set where an error is born, passed on untouched. */
 #ifndef EVB_ERR_H
 #define EVB_ERR_H
+#include <stdbool.h>
 #include <stdint.h>
 
 /* Stores code and sentence for evbus_last_error(), answers code. Because these functions are cold,
@@ -37,7 +38,10 @@ struct evb_failure {
     char text[512];
     int obstacle; /* EVBUS_OBSTACLE_* */
     int64_t obstacle_id;
+    bool is_new; /* see evb_failure_flag() */
 };
+/* The thread's flag that each failure sets. It is cleared before each handler call. */
+bool *evb_failure_flag(void);
 /* For a call that cannot fail, and whose parts can: the thread's last failure, to be put back. */
 struct evb_failure evb_failure_keep(void);
 void evb_failure_restore(const struct evb_failure *kept);

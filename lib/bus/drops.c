@@ -44,7 +44,8 @@ struct evb_drops {
 #define CLOSE_FIRST                                                                                \
     "call evbus_close() before freeing the bus and give it enough time (close.timeout at exit), "  \
     "or set outbox.file"
-#define NOT_HANDLED "not handled because of a failure in the handler"
+#define NOT_HANDLED   "not handled because of a failure in the handler"
+#define POSITIVE_HINT " (a handler returns 0 for success, unlike evbus_publish())"
 
 /* A line is "N events were " + what + detail + remedy. */
 static const struct {
@@ -94,8 +95,7 @@ static const struct {
     [EVB_DROP_JOB_FAILED] = {NOT_HANDLED, "the group retries it"},
     [EVB_DROP_CLAIM_FAILED] = {NOT_HANDLED,
                                "any process can claim it again, this one until its third failure"},
-    [EVB_DROP_HANDLER_FAILED] =
-        {NOT_HANDLED, "it is skipped, and no retry follows. A handler returns 0 for success"},
+    [EVB_DROP_HANDLER_FAILED] = {NOT_HANDLED, "it is skipped, and no retry follows"},
     [EVB_DROP_DEAD_LETTER] =
         {NOT_HANDLED,
          "no retry follows, and such a job becomes a dead letter; see `evbus dead list`"},
@@ -205,6 +205,7 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
     const char *pattern = sub && sub->entry ? sub->entry->pattern : "?";
     const char *of =
         sub && sub->deliver == EVB_DELIVER_QUEUE ? "the queue for" : "the subscription to";
+    const char *id = drop->failed ? evbus_event_id(drop->failed) : NULL;
     detail[0] = '\0';
     if (drop->cause == EVB_DROP_TOO_LARGE)
         snprintf(detail, DETAIL_TEXT,
@@ -212,6 +213,8 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
                  pattern, (long long)drop->size, (long long)drop->max_bytes);
     else if (sub && drop->detail)
         snprintf(detail, DETAIL_TEXT, " of %s %.255s (%.350s)", of, pattern, drop->detail);
+    else if (sub && id)
+        snprintf(detail, DETAIL_TEXT, " of %s %.255s (event %.128s)", of, pattern, id);
     else if (sub)
         snprintf(detail, DETAIL_TEXT, " of %s %.300s", of, pattern);
     else if (drop->detail)
@@ -220,15 +223,29 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
         describe_connection(bus, detail);
 }
 
-static void append_reason(char detail[DETAIL_TEXT], const char *reason)
+static void append_quoted(char detail[DETAIL_TEXT], const char *label, const char *quoted)
 {
     char text[EVB_REFUSAL_MAX + 2];
     size_t length = strlen(detail);
-    if (!reason || !reason[0])
+    if (!quoted || !quoted[0])
         return;
-    snprintf(text, sizeof text, "%s", reason);
+    snprintf(text, sizeof text, "%.*s", EVB_REFUSAL_MAX + 1, quoted);
     evb_refusal_clean(text, strlen(text));
-    snprintf(detail + length, DETAIL_TEXT - length, ", with the reason \"%s\"", text);
+    snprintf(detail + length, DETAIL_TEXT - length, ", %s \"%s\"", label, text);
+}
+
+/* A failure outside the event's handler call, such as a timeout, has no return value or error. */
+static void append_cause(char detail[DETAIL_TEXT], const struct evb_drop *drop)
+{
+    const struct evb_handling *call = evb_thread_known ? evb_thread_known->handling : NULL;
+    bool is_in_call = drop->failed && call && call->event == drop->failed;
+    size_t length = strlen(detail);
+    if (is_in_call && call->returned != 0)
+        snprintf(detail + length, DETAIL_TEXT - length, ", which returned %d%s", call->returned,
+                 call->returned > 0 ? POSITIVE_HINT : "");
+    append_quoted(detail, "with the reason", drop->reason);
+    if (is_in_call && *evb_failure_flag())
+        append_quoted(detail, "after the error", evbus_last_error());
 }
 
 /* The detail comes first: the loop looks for it when it finds events. */
@@ -242,7 +259,7 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
     if (atomic_compare_exchange_strong(&tally->detail_state, &empty, DETAIL_BUSY)) {
         atomic_store(&tally->subject, (uintptr_t)drop->sub);
         describe(bus, drop, tally->detail);
-        append_reason(tally->detail, drop->reason);
+        append_cause(tally->detail, drop);
         atomic_store(&tally->detail_state, DETAIL_READY);
     } else if (empty == DETAIL_READY && atomic_load(&tally->subject) != (uintptr_t)drop->sub) {
         atomic_store(&tally->others, true);

@@ -21,7 +21,9 @@ static int call_staged(evbus_sub *sub, evbus_event *event, void *user)
     struct evb_call call = {.sub = sub, .event = event};
     if (!evb_call_begin(&call))
         return EVB_CALL_NONE;
+    evb_sub_note_return(0);
     int rc = sub->extra->handler(sub, call.view ? call.view : event, user);
+    evb_sub_note_return(rc);
     bool deferred = rc == EVBUS_LATER && sub->source == EVB_SOURCE_GROUP;
     struct evb_result result = {.answer = deferred  ? EVB_ANSWER_NONE
                                           : rc == 0 ? EVB_ANSWER_HANDLED

@@ -84,9 +84,10 @@ static void report_outcome(const struct flight *flight, const char *reason)
     struct evb_metrics *metrics = sub->metrics;
     bool failed = outcome == EVB_ANSWER_FAILED, called = outcome != EVB_ANSWER_NOT_CALLED;
     if (sub->source != EVB_SOURCE_GROUP && failed)
-        evb_sub_report_failure(sub, reason, false);
-    else if (sub->source != EVB_SOURCE_GROUP && !flight->call.is_poll)
-        evb_sub_count_outcome(sub, outcome, false);
+        evb_sub_report_failure(sub, flight->call.event, reason, false);
+    else if (sub->source != EVB_SOURCE_GROUP && !flight->call.is_poll &&
+             outcome == EVB_ANSWER_HANDLED)
+        evb_sub_count_success(sub);
     if (flight->tracer)
         flight->tracer->fn(EVBUS_TRACE_HANDLED, flight->call.event, called ? -failed : EVBUS_ENOENT,
                            flight->tracer->user);

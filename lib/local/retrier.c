@@ -231,7 +231,8 @@ static void describe(const struct attempts *attempts, char *text, size_t room)
              attempts->reason[0] ? ": " : "", attempts->reason);
 }
 
-static void note_failure(struct attempts *attempts, const char *reason, bool is_retried)
+static void note_failure(struct attempts *attempts, const evbus_event *event, const char *reason,
+                         bool is_retried)
 {
     struct evb_retrier *retrier = attempts->retrier;
     char detail[DETAIL_TEXT];
@@ -247,8 +248,19 @@ static void note_failure(struct attempts *attempts, const char *reason, bool is_
     enum evb_drop_cause cause = !is_retried                   ? EVB_DROP_SKIPPED
                                 : failures > ROUTINE_FAILURES ? EVB_DROP_STILL_FAILING
                                                               : EVB_DROP_JOB_RETRIED;
-    evb_drop(retrier->sub->metrics,
-             &(struct evb_drop){cause, 1, .counted = true, .detail = detail, .sub = retrier->sub});
+    evb_drop(retrier->sub->metrics, &(struct evb_drop){cause, 1, .counted = true, .detail = detail,
+                                                       .sub = retrier->sub, .failed = event});
+}
+
+static void report_unretried(const struct evb_call *call)
+{
+    char detail[DETAIL_TEXT];
+    const char *id = evbus_event_id(call->event);
+    snprintf(detail, sizeof detail, "event %.128s; polls and requests are not retried",
+             id ? id : "without an id");
+    evb_drop(call->sub->metrics,
+             &(struct evb_drop){EVB_DROP_SKIPPED, 1, .counted = true, .detail = detail,
+                                .sub = call->sub, .failed = call->event});
 }
 
 static void ignore_follow_ups(struct evb_input *input, bool safe)
@@ -269,7 +281,7 @@ static int64_t judge_failure(struct attempts *attempts, struct evb_call *call,
         return NO_ROOM_MS;
     }
     bool is_retried = has_retry(attempts) && !result->permanent;
-    note_failure(attempts, result->reason, is_retried);
+    note_failure(attempts, call->event, result->reason, is_retried);
     if (!is_retried)
         return -1;
     attempts->delivery.attempt += attempt < INT_MAX;
@@ -286,10 +298,7 @@ static bool end_call(struct evb_call *call, const struct evb_result *result)
     bool failed = result->answer == EVB_ANSWER_FAILED;
     bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
     if (!attempts && failed)
-        evb_drop(call->sub->metrics,
-                 &(struct evb_drop){EVB_DROP_SKIPPED, 1, .counted = true,
-                                    .detail = "polls and requests are not retried",
-                                    .sub = call->sub});
+        report_unretried(call);
     if (!attempts || (returned && call->sub->extra->explicit)) /* explicit.c puts that back */
         return false;
     int64_t delay_ms = failed                            ? judge_failure(attempts, call, result)

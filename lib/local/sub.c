@@ -220,7 +220,8 @@ void evb_sub_count_failure(evbus_sub *sub)
     atomic_fetch_add_explicit(&sub->failed, 1, memory_order_relaxed);
 }
 
-void evb_sub_report_failure(evbus_sub *sub, const char *reason, bool is_routine)
+void evb_sub_report_failure(evbus_sub *sub, const evbus_event *event, const char *reason,
+                            bool is_routine)
 {
     enum evb_drop_cause cause = sub->queue                        ? EVB_DROP_FAILED_IN_QUEUE
                                 : is_routine                      ? EVB_DROP_JOB_RETRIED
@@ -233,29 +234,24 @@ void evb_sub_report_failure(evbus_sub *sub, const char *reason, bool is_routine)
         evb_count(sub->metrics, EVB_COUNT_failed, 1);
     else
         evb_drop(sub->metrics,
-                 &(struct evb_drop){.cause = cause, .events = 1, .sub = sub, .reason = reason});
+                 &(struct evb_drop){
+                     .cause = cause, .events = 1, .sub = sub, .reason = reason, .failed = event});
 }
 
-void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome, bool is_routine)
+void evb_sub_note_return(int rc)
 {
-    if (outcome == EVB_ANSWER_FAILED) {
-        evb_sub_report_failure(sub, NULL, is_routine);
-    } else if (outcome == EVB_ANSWER_HANDLED) {
-        if (sub->source == EVB_SOURCE_GROUP)
-            atomic_fetch_add_explicit(&sub->extra->acked, 1, memory_order_relaxed);
-        if (sub->extra->explicit)
-            atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
-        if (sub->deliver != EVB_DELIVER_QUEUE) /* else the event was counted as pulled */
-            evb_count(sub->metrics, EVB_COUNT_handled, 1);
-    }
+    if (evb_thread_known && evb_thread_known->handling)
+        ((struct evb_handling *)evb_thread_known->handling)->returned = rc;
 }
 
 /* `rc` is not 0. A group counts a job when it ends, which need not be when its handler returns. */
 static EVB_NOINLINE void count_failed(evbus_sub *sub, const evbus_event *event, int rc)
 {
     const struct evb_input *input = evb_event_input(event);
+    if (!sub->guarded)
+        evb_sub_note_return(rc);
     if (sub->source != EVB_SOURCE_GROUP && !(sub->guarded && rc == EVB_CALL_NONE))
-        evb_sub_count_outcome(sub, EVB_ANSWER_FAILED, input && atomic_load(&input->run.excused));
+        evb_sub_report_failure(sub, event, NULL, input && atomic_load(&input->run.excused));
 }
 
 /* Where the library's own fn has answered that the handler was not called, no duration counts. */
@@ -289,6 +285,7 @@ struct caller {
     struct evb_thread *thread;
     unsigned slot; /* the thread's hazard pointer that holds whom it calls */
     int watches;
+    bool *has_error; /* evb_failure_flag() */
 };
 
 /* `handling` is separate because its address escapes, which would keep the caller out of
@@ -296,15 +293,17 @@ struct caller {
 static inline struct caller caller_begin(const evbus_sub *sub, evbus_event *event,
                                          struct evb_thread *thread, struct evb_handling *handling)
 {
-    *handling = (struct evb_handling){event, sub->keeper, thread->handling};
+    bool *has_error = evb_failure_flag();
+    *handling = (struct evb_handling){event, sub->keeper, thread->handling, 0, *has_error};
     thread->handling = handling;
     return (struct caller){event, thread, evb_hazard_hold(thread, NULL),
-                           evb_metrics_watches(sub->metrics)};
+                           evb_metrics_watches(sub->metrics), has_error};
 }
 
 static inline void caller_end(const struct caller *caller, const struct evb_handling *handling)
 {
     caller->thread->handling = handling->outer;
+    *caller->has_error = handling->outer_has_error;
     evb_hazard_release(caller->thread);
 }
 
@@ -321,6 +320,7 @@ static inline __attribute__((always_inline)) void call(evbus_sub *sub, const str
     evb_hazard_set(thread, by->slot, sub);
     if (atomic_load(&sub->state) == EVB_SUB_LIVE) {
         thread->callbacks++;
+        *by->has_error = false;
         int rc = by->watches ? call_watched(sub, by->event, thread, by->watches)
                              : sub->fn(sub, by->event, sub->user);
         thread->callbacks--;

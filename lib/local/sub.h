@@ -227,6 +227,8 @@ struct evb_handling {
     const evbus_event *event;
     const void *bus;                  /* the subscriptions' keeper */
     const struct evb_handling *outer; /* the call that this one is nested in, or NULL */
+    int returned;                     /* see evb_sub_note_return() */
+    bool outer_has_error;             /* evb_failure_flag() of `outer` */
 };
 
 enum { EVB_LINE = 64 };              /* bytes of a cache line */
@@ -279,11 +281,14 @@ int evb_sub_wait(evbus_sub *sub, int64_t deadline_ms);
 int evb_sub_wait_ended(evbus_sub *sub, int timeout_ms);
 /* It reaches the program now. */
 void evb_time_delivery(struct evb_metrics *metrics, const evbus_event *event);
-/* Counts how a delivery ended. Every ending comes here once, except that the return value 0 outside
- * a group takes the shortcut below. `is_routine`: a failure needs no warning. Any thread. */
-void evb_sub_count_outcome(evbus_sub *sub, enum evb_answer outcome, bool is_routine);
-/* The same for a failure with the program's reason (NULL: none), which the log shows. */
-void evb_sub_report_failure(evbus_sub *sub, const char *reason, bool is_routine);
+/* Counts a handled event. The return value 0 outside a group takes the shortcut below instead. */
+void evb_sub_count_success(evbus_sub *sub);
+/* Counts and logs a failure. `event` and the program's `reason` may be NULL. `is_routine`: it needs
+ * no warning. Any thread. */
+void evb_sub_report_failure(evbus_sub *sub, const evbus_event *event, const char *reason,
+                            bool is_routine);
+/* Keeps the return value of this thread's handler for the log; 0 while the handler runs. */
+void evb_sub_note_return(int rc);
 /* In a group, the number of acknowledged jobs; otherwise the statistic "delivered". */
 int64_t evb_sub_handled(const evbus_sub *sub);
 int64_t evb_sub_successes(const evbus_sub *sub); /* evb_sub_handled() and the handled polls */

@@ -69,6 +69,16 @@ int64_t evbus_sub_stat(const evbus_sub *sub, const char *name)
     return value;
 }
 
+void evb_sub_count_success(evbus_sub *sub)
+{
+    if (sub->source == EVB_SOURCE_GROUP)
+        atomic_fetch_add_explicit(&sub->extra->acked, 1, memory_order_relaxed);
+    if (sub->extra->explicit)
+        atomic_fetch_add_explicit(&sub->delivered_elsewhere, 1, memory_order_relaxed);
+    if (sub->deliver != EVB_DELIVER_QUEUE) /* else the event was counted as pulled */
+        evb_count(sub->metrics, EVB_COUNT_handled, 1);
+}
+
 int evb_sub_consecutive_failures(const evbus_sub *sub)
 {
     bool continues = atomic_load(&sub->successes_at_failure) == (uint32_t)evb_sub_successes(sub);

@@ -49,12 +49,12 @@ static void count_end(const struct evb_hold *hold, int state, const evbus_event 
     evbus_sub *sub = hold->sub;
     bool is_last =
         hold->final || state == REJECTED || atomic_load(&hold->base.last_run) == EVB_LAST_REPORTED;
-    if (outcome_of[state] != EVB_ANSWER_FAILED) {
-        evb_sub_count_outcome(sub, outcome_of[state], false);
+    if (state == HANDLED)
+        evb_sub_count_success(sub);
+    if (outcome_of[state] != EVB_ANSWER_FAILED)
         return;
-    }
     if (!is_last || sub->queue) {
-        evb_sub_report_failure(sub, reason, state == FAILED && hold->base.attempt <= 2);
+        evb_sub_report_failure(sub, event, reason, state == FAILED && hold->base.attempt <= 2);
         return;
     }
     char job[240];
@@ -66,7 +66,8 @@ static void count_end(const struct evb_hold *hold, int state, const evbus_event 
                                               .events = 1,
                                               .detail = job,
                                               .sub = sub,
-                                              .reason = reason});
+                                              .reason = reason,
+                                              .failed = event});
 }
 
 /* Every delivery ends here, once. `event` and `reason` may be NULL. False: it is not in the
