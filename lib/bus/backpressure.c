@@ -148,11 +148,25 @@ static bool starves_receiver(struct evbus *bus, const evbus_event *event, int64_
     struct evb_input *input = evb_input_find(bus, event);
     const struct evb_flow *flow = input ? input->sub->extra->flow : NULL;
     bool has_failed = flow && atomic_load(&flow->expected) && !atomic_load(&flow->is_measured);
-    bool starves = has_failed && waited_ms >= EVB_FLOW_PATIENCE_MS &&
+    bool starves = has_failed && waited_ms >= evb_flow_turn_length_ms(flow) &&
                    atomic_load(&flow->calls) == bus->workers.count &&
                    evb_backpressure_has_rivals(bus);
     evb_input_unref(input);
     return starves;
+}
+
+/* While the receiver needs a worker, the call keeps its turn, or an input would take it. */
+static void note_waiting(struct evbus *bus, const evbus_event *event,
+                         const struct obstacle *obstacle)
+{
+    struct evb_input *input = evb_input_find(bus, event);
+    if (!input)
+        return;
+    struct evb_flow *flow = evb_flow_of(input);
+    evb_shortage_note_lack(input);
+    if (obstacle->needs_worker && atomic_load(&flow->expected))
+        evb_flow_keep_turn(flow);
+    evb_input_unref(input);
 }
 
 /* The bindings for Python and Node.js of 0.4.0 and earlier read the reason after "; ". */
@@ -199,6 +213,7 @@ static int wait_for_room(struct evbus *bus, struct evb_thread *thread,
         if (deadline_ms && evb_time_left_ms(deadline_ms) == 0)
             return fail_late(bus, obstacle);
         deadline_ms = deadline_ms ? deadline_ms : evb_deadline_ms(bus->backpressure.wait_ms);
+        note_waiting(bus, demand->event, obstacle);
         int64_t waited_ms = bus->backpressure.wait_ms - evb_time_left_ms(deadline_ms);
         if (obstacle->endless ||
             (obstacle->needs_worker && starves_receiver(bus, demand->event, waited_ms)) ||

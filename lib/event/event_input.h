@@ -24,12 +24,16 @@ struct evb_run { /* what local/shortage.c knows of one delivery, or of one pull 
     uint32_t name; /* a hash that is the same in each delivery */
     int shortages; /* earlier deliveries that were short of room */
     int inputs;
+    bool is_oversized; /* an earlier delivery has proved that its output never fits */
 
     struct evb_tally *tallies; /* owned, under the subscription's lock: its output by obstacle */
 
     /* atomic */
-    _Atomic int64_t began_us;      /* monotonic; 0: not begun, or hit by an outage */
+    _Atomic int64_t began_us;      /* monotonic; 0: not begun */
+    _Atomic int64_t lacked_us;     /* monotonic: when it first lacked room; 0: it has not */
     _Atomic int64_t pending, peak; /* the outbox share of its unsent follow-ups, and the largest */
+    _Atomic int64_t fullest;       /* the largest share that was taken where it keeps a tally */
+    atomic_bool is_disturbed;      /* by an outage or waiting workers, so it proves nothing */
     atomic_bool is_counted;        /* it began soon after a shortage, so it keeps `tallies` */
     atomic_bool wants_solo;        /* it counts in the flow's `solo_inputs` */
     atomic_bool excused;           /* it has failed after a passing shortage of room */

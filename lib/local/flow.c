@@ -20,7 +20,7 @@ static bool has_room(struct evb_flow *flow, int64_t pending, int running)
         return true;
     int ignored = atomic_load(&flow->ignored), counted = running > ignored ? running - ignored : 0;
     if (atomic_load(&flow->calls) > ignored && !atomic_load(&flow->turn_ms))
-        evb_flow_set_turn(flow, EVB_FLOW_PATIENCE_MS);
+        evb_flow_begin_turn(flow, 0);
     int64_t taken = expected == EVB_WHOLE_OUTBOX || atomic_load(&flow->is_measured) ? pending : 0;
     return !atomic_load(&flow->alone) && counted < (EVB_WHOLE_OUTBOX - taken) / expected;
 }
@@ -31,10 +31,27 @@ void evb_flow_resume(struct evb_flow *flow)
         flow->post(flow);
 }
 
-void evb_flow_set_turn(struct evb_flow *flow, int64_t ms)
+static int64_t turn_length_ms(int64_t work_ms)
 {
-    if (!atomic_exchange(&flow->turn_ms, evb_clock_mono_ms() + ms))
+    return evb_min(EVB_FLOW_PATIENCE_MS + 2 * work_ms, EVB_FLOW_TURN_MOST_MS);
+}
+
+int64_t evb_flow_turn_length_ms(const struct evb_flow *flow)
+{
+    return turn_length_ms(atomic_load(&flow->work_ms));
+}
+
+void evb_flow_begin_turn(struct evb_flow *flow, int64_t work_ms)
+{
+    int64_t length_ms = evb_max(turn_length_ms(work_ms), evb_flow_turn_length_ms(flow));
+    if (!atomic_exchange(&flow->turn_ms, evb_clock_mono_ms() + length_ms))
         flow->post(flow);
+}
+
+void evb_flow_keep_turn(struct evb_flow *flow)
+{
+    if (atomic_load(&flow->turn_ms) < evb_clock_mono_ms() + EVB_FLOW_PATIENCE_MS)
+        evb_flow_begin_turn(flow, 0);
 }
 
 void evb_flow_count_calls(struct evb_flow *flow, int change)
@@ -92,8 +109,30 @@ void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed)
     int64_t decayed = expected - expected / (is_measured ? 8 : 24);
     if (overflowed && output > expected)
         atomic_store(&flow->expected, evb_min(output, EVB_WHOLE_OUTBOX));
-    else if (!overflowed && (output < decayed || !is_measured))
-        atomic_store(&flow->expected, decayed > EVB_WHOLE_OUTBOX / NEGLIGIBLE ? decayed : 0);
+    if (overflowed || (is_measured && output >= decayed))
+        return;
+    if (decayed > EVB_WHOLE_OUTBOX / NEGLIGIBLE)
+        atomic_store(&flow->expected, decayed);
+    else
+        evb_flow_clear_limit(flow);
+}
+
+void evb_flow_raise_limit(struct evb_flow *flow, int64_t used)
+{
+    int64_t share = atomic_load(&flow->expected);
+    if (share == 0 || used == 0 || used > EVB_WHOLE_OUTBOX)
+        return;
+    int64_t largest = evb_max(atomic_load(&flow->largest_use), used);
+    atomic_store(&flow->largest_use, largest);
+    if (largest < share) /* a concurrent change of the limit wins */
+        atomic_compare_exchange_strong(&flow->expected, &share, evb_max(share / 2, largest));
+}
+
+void evb_flow_clear_limit(struct evb_flow *flow)
+{
+    atomic_store(&flow->expected, 0);
+    atomic_store(&flow->work_ms, 0);
+    atomic_store(&flow->largest_use, 0);
 }
 
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share)

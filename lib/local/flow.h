@@ -19,7 +19,8 @@
 
 #define EVB_WHOLE_OUTBOX (INT64_C(1) << 44)
 
-enum { EVB_FLOW_PATIENCE_MS = 250 }; /* with a silent call, or an obstacle that does not drain */
+enum { EVB_FLOW_PATIENCE_MS = 250 };    /* with a silent call, or an obstacle that does not drain */
+enum { EVB_FLOW_TURN_MOST_MS = 30000 }; /* for which a silent call can hold up others */
 
 enum evb_flow_loss {
     EVB_FLOW_NO_LOSS,
@@ -93,6 +94,9 @@ struct evb_flow {
     atomic_bool is_measured;   /* that is the output of a call that overflowed the outbox */
     atomic_int calls, ignored; /* that are running; those that the limit no longer counts */
     _Atomic int64_t turn_ms;   /* monotonic: when all running calls become `ignored`; 0: never */
+    _Atomic int64_t
+        work_ms; /* how long the last run that is repeated worked before it lacked room */
+    _Atomic int64_t largest_use; /* the most room that a successful call has used under the limit */
 
     /* atomic; see shortage.c */
     atomic_bool paused;        /* no event starts before the loop has checked `obstacle` */
@@ -130,7 +134,12 @@ static inline bool evb_flow_is_blocked(const struct evb_flow *flow)
 
 /* If the subscription is blocked, makes it check again soon. */
 void evb_flow_resume(struct evb_flow *flow);
-void evb_flow_set_turn(struct evb_flow *flow, int64_t ms);    /* it ends in `ms` */
+/* During a turn, running calls count towards the limit. It is long enough for a repeated run to
+ * reach its publish calls, up to EVB_FLOW_TURN_MOST_MS. */
+int64_t evb_flow_turn_length_ms(const struct evb_flow *flow);
+/* `work_ms`: how long the call is known to take, or 0. */
+void evb_flow_begin_turn(struct evb_flow *flow, int64_t work_ms);
+void evb_flow_keep_turn(struct evb_flow *flow); /* begins another if this one is about to end */
 void evb_flow_count_calls(struct evb_flow *flow, int change); /* 1: one begins; -1: it ends */
 /* Whether a call may start beside `running` others. If not, check again when one of those ends or
  * `job` runs. */
@@ -146,6 +155,10 @@ void evb_flow_release(struct evb_flow *flow, int64_t share); /* a follow-up has 
 /* Records the output of a finished call. After an overflow, only as many calls run together as the
  * outbox has room for. Any other call lets the limit rise. */
 void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed);
+/* A call has succeeded with this share of the room. One oversized input may have lowered the limit,
+ * so it doubles as far as the largest such share allows. */
+void evb_flow_raise_limit(struct evb_flow *flow, int64_t used);
+void evb_flow_clear_limit(struct evb_flow *flow);
 /* Whether a follow-up may exceed what other subscriptions have left of the outbox. This lets a call
  * that has overflowed succeed when it is repeated. */
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share);

@@ -221,6 +221,7 @@ static void post_waiters(struct evb_input *input)
 
 static void note_overflow(struct evb_input *input)
 {
+    evb_shortage_note_lack(input);
     atomic_store(&input->overflowed, true);
     evb_flow_note_call(evb_flow_of(input), atomic_load(&input->output), true);
 }

@@ -122,7 +122,7 @@ static bool add_credit(struct evb_flow *flow, const void *obstacle, uint32_t typ
 /* ---- the inputs that are to come back ---- */
 
 /* An entry has an input's name, with its number of shortages in the lowest bits. The upper half is
- * the time in milliseconds that its next turn gets in addition. */
+ * the duration in milliseconds of its last run alone. */
 static int shortages_in(uint64_t entry, const struct evb_input *input)
 {
     uint32_t shortages = (uint32_t)entry ^ input->run.name;
@@ -146,7 +146,7 @@ static _Atomic uint64_t *entry_of(const struct evb_input *input)
 
 /* The input of an entry may never come back, so a full table gives up a random one instead: always
  * among those that are OVERSIZED, and sometimes among the others. */
-static void store_entry(const struct evb_input *input, uint64_t shortages, uint64_t turn_ms)
+static void store_entry(const struct evb_input *input, uint64_t shortages, uint64_t run_ms)
 {
     struct evb_flow *flow = evb_flow_of(input);
     int64_t now_us = evb_clock_mono_us();
@@ -156,7 +156,7 @@ static void store_entry(const struct evb_input *input, uint64_t shortages, uint6
     uint64_t other = shortages_in(*entry, input) ? 0 : *entry & OVERSIZED;
     if (other == OVERSIZED ? (*any & OVERSIZED) == OVERSIZED : other && dice % YIELD_EVERY == 0)
         entry = any;
-    atomic_store(entry, turn_ms << 32 | input->run.name | shortages);
+    atomic_store(entry, run_ms << 32 | input->run.name | shortages);
     atomic_store(&flow->has_returning, true);
 }
 
@@ -188,6 +188,7 @@ bool evb_shortage_leave(struct evb_input *input)
 void evb_shortage_begin(struct evb_input *input)
 {
     struct evb_flow *flow = evb_flow_of(input);
+    atomic_store_explicit(&input->run.is_disturbed, false, memory_order_relaxed);
     atomic_store_explicit(&input->run.began_us, evb_clock_mono_us(), memory_order_release);
     if (!input->run.shortages && !atomic_load(&flow->expected) && !atomic_load(&flow->solo))
         return;
@@ -196,7 +197,7 @@ void evb_shortage_begin(struct evb_input *input)
     atomic_store(&input->run.is_counted, true);
     if (evb_shortage_leave(input))
         atomic_store(&flow->alone, input);
-    evb_flow_set_turn(flow, EVB_FLOW_PATIENCE_MS + (int64_t)(entry >> 32));
+    evb_flow_begin_turn(flow, (int64_t)(entry >> 32));
 }
 
 bool evb_shortage_check_turn(struct evb_flow *flow)
@@ -223,23 +224,33 @@ void evb_shortage_close(struct evb_input *input)
     else if (!alone || alone == input)
         atomic_store(&flow->solo, false);
     if (alone == input && atomic_compare_exchange_strong(&flow->alone, &alone, NULL)) {
-        evb_flow_set_turn(flow, EVB_FLOW_PATIENCE_MS);
+        evb_flow_begin_turn(flow, 0);
         flow->post(flow);
     }
 }
 
 /* ---- shortages ---- */
 
+static bool is_conclusive(const struct evb_run *run)
+{
+    return atomic_load(&run->began_us) && !atomic_load(&run->is_disturbed);
+}
+
 void evb_shortage_note_outage(struct evb_input *input, int64_t interrupted_us)
 {
     if (interrupted_us >= atomic_load(&input->run.began_us))
-        atomic_store(&input->run.began_us, 0);
+        atomic_store(&input->run.is_disturbed, true);
+}
+
+void evb_shortage_note_lack(struct evb_input *input)
+{
+    if (!atomic_load(&input->run.lacked_us) && is_conclusive(&input->run))
+        atomic_store(&input->run.lacked_us, evb_clock_mono_us());
 }
 
 bool evb_shortage_is_too_much(const struct evb_input *input, int64_t share)
 {
-    return atomic_load(&input->run.peak) + share > EVB_WHOLE_OUTBOX &&
-           atomic_load(&input->run.began_us);
+    return atomic_load(&input->run.peak) + share > EVB_WHOLE_OUTBOX && is_conclusive(&input->run);
 }
 
 /* Lock held. NULL: no memory. The subscriptions of a queue share its room. */
@@ -255,16 +266,24 @@ static struct evb_tally *tally_of(struct evb_run *run, struct evb_obstacle obsta
     return *link;
 }
 
+static int64_t share_of(int64_t part, int64_t whole)
+{
+    return whole > 0 ? EVB_WHOLE_OUTBOX / whole * evb_min(part, whole) : 0;
+}
+
 /* A run counts its entries that can still be there. Unless it runs alone, it proves nothing once
  * it has found those of others: without them, the receiver might keep up. */
 void evb_shortage_count(struct evb_input *input, struct evb_obstacle obstacle, int64_t size)
 {
     struct evb_flow *flow = evb_flow_of(input);
     struct evb_fill fill = flow->all->measure(obstacle);
-    if (!evb_fill_is_well(&fill) &&
-        atomic_load(&flow->turn_ms) < evb_clock_mono_ms() + EVB_FLOW_PATIENCE_MS)
-        evb_flow_set_turn(flow, EVB_FLOW_PATIENCE_MS);
+    if (!evb_fill_is_well(&fill))
+        evb_flow_keep_turn(flow);
+    int64_t taken =
+        evb_max(share_of(fill.events, fill.max_events), share_of(fill.bytes, fill.max_bytes));
     pthread_mutex_lock(&flow->sub->lock);
+    if (taken > atomic_load(&input->run.fullest))
+        atomic_store(&input->run.fullest, taken);
     struct evb_tally *own = tally_of(&input->run, obstacle);
     if (own) {
         own->is_shared |= fill.events > own->events + 1 || fill.bytes > own->bytes + size;
@@ -288,7 +307,7 @@ static bool is_lasting(struct evb_input *input, const struct evb_refusal *refusa
     bool fills = counts && fill.max_events > 0 &&
                  (own->events >= fill.max_events || own->bytes + refusal->size >= fill.max_bytes);
     pthread_mutex_unlock(&input->sub->lock);
-    return fills && atomic_load(&input->run.began_us);
+    return fills && is_conclusive(&input->run);
 }
 
 /* Distinguishes a repeated publish call from a concurrent one of the same type. Never 0. */
@@ -312,6 +331,7 @@ void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refu
     }
     if (!is_required)
         return;
+    evb_shortage_note_lack(input);
     evb_shortage_note_outage(input, refusal->interrupted_us);
     set_obstacle(evb_flow_of(input), obstacle);
     bool lasts = is_lasting(input, refusal);
@@ -337,9 +357,11 @@ void evb_shortage_remember(const struct evb_input *input)
     int64_t began_us = atomic_load(&input->run.began_us), now_us = evb_clock_mono_us();
     bool counts = !atomic_load(&evb_flow_of(input)->is_stuck);
     uint64_t own = (uint64_t)input->run.shortages + (counts && input->run.shortages < ALONE_FROM);
-    bool was_alone = counts && input->run.shortages == ALONE_FROM && began_us;
+    bool was_alone = counts && input->run.shortages == ALONE_FROM && is_conclusive(&input->run);
+    int64_t work_us = evb_max(atomic_load(&input->run.lacked_us) - began_us, 0);
+    atomic_store(&evb_flow_of(input)->work_ms, work_us / 1000);
     if (own)
-        store_entry(input, own, was_alone ? 2 * (uint64_t)(now_us - began_us) / 1000 : 0);
+        store_entry(input, own, was_alone ? (uint64_t)(now_us - began_us) / 1000 : 0);
 }
 
 /* ---- results ---- */
@@ -401,6 +423,9 @@ void evb_shortage_finish(const struct evb_input *input)
         return;
     if (obstacle && add_credit(flow, obstacle, atomic_load(&run->type), 1))
         evb_shortage_forget(flow); /* which ends a pause */
+    if (atomic_load(&run->is_counted))
+        evb_flow_raise_limit(flow,
+                             evb_max(atomic_load(&input->output), atomic_load(&run->fullest)));
     atomic_store(&flow->timeouts, 0);
     atomic_store(&flow->is_stuck, false);
     atomic_store(&flow->floor_ms, 0);
@@ -457,7 +482,7 @@ void evb_shortage_clear(struct evb_flow *flow)
     for (size_t i = 0; i < EVB_COUNT(flow->optional); i++)
         flow->optional[i] = (struct evb_optional){0};
     pthread_mutex_unlock(&flow->sub->lock);
-    atomic_store(&flow->expected, 0);
+    evb_flow_clear_limit(flow);
     atomic_store(&flow->timeouts, 0);
     atomic_store(&flow->solo, false);
     atomic_store(&flow->alone, NULL);

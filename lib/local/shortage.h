@@ -32,6 +32,8 @@ bool evb_shortage_leave(struct evb_input *input);
 
 /* The outbox of its output was last unable to send at this monotonic time. Locks may be held. */
 void evb_shortage_note_outage(struct evb_input *input, int64_t interrupted_us);
+/* The run waits for room, is refused, or has lost a follow-up. Locks may be held. */
+void evb_shortage_note_lack(struct evb_input *input);
 void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refusal);
 /* The run publishes an event, which may be a refused one again. */
 void evb_shortage_note_publish(struct evb_input *input, const evbus_event *event, int flags);

@@ -13,6 +13,7 @@
 enum { TICK_MS = 10, RECEIVERS = 3, JOBS = 16, WORKERS = 8, SIMULATIONS = 300 };
 enum { LONG_TICKS = 200, STORM_TICKS = 1500, WAIT_TICKS = 20, END_TICKS = 200000 };
 enum { IDLE_TICKS_MOST = 30, CALM_RUNS_MOST = 25, EVENT_BYTES = 100, CROWD = 1000 };
+enum { TURN_TICKS_MOST = 30000 / TICK_MS, SLOW_WORLD_EVERY = 10 };
 enum invariant { NO_STALL, NO_LOST_ATTEMPT, BOUNDED_RUNS, ONLY_IGNORED_IS_OPTIONAL, INVARIANTS };
 
 struct receiver {
@@ -28,12 +29,12 @@ struct job {
     bool gathers;       /* it publishes to all receivers at once, and repeats refused calls */
     bool logs;          /* it also publishes an event whose refusal it ignores */
     evbus_event *event; /* of the current delivery; NULL: it has ended */
-    int left[RECEIVERS], began, waited, runs, calm_runs, longest_ticks;
+    int left[RECEIVERS], began, waited, runs, calm_runs;
 };
 
 static struct {
     uint32_t seed, dice;
-    int tick, idle_ticks, workers, running_count, queued, open;
+    int tick, idle_ticks, workers, running_count, queued, open, longest_repeated_ticks;
     struct receiver receivers[RECEIVERS];
     struct job jobs[JOBS], *running[WORKERS], *queue[JOBS];
     evbus_sub *sub;
@@ -184,8 +185,8 @@ static void end_run(struct job *job, enum evb_answer answer)
     evb_input_close(input);
     evbus_event_unref(job->event);
     job->event = NULL;
-    if (world.tick - job->began > job->longest_ticks)
-        job->longest_ticks = world.tick - job->began;
+    if (returns && world.tick - job->began > world.longest_repeated_ticks)
+        world.longest_repeated_ticks = world.tick - job->began;
     redeliveries += returns;
     world.open -= !returns && !job->hangs;
     if (returns)
@@ -199,6 +200,8 @@ static void make_job(struct job *job, bool may_hang)
     job->hangs = may_hang && below(4) == 0;
     job->is_oversized = !job->hangs && below(4) == 0;
     job->think_ticks = below(5) ? below(4) : below(LONG_TICKS);
+    if (world.seed % SLOW_WORLD_EVERY == 0 && below(3) == 0)
+        job->think_ticks = below(2 * TURN_TICKS_MOST);
     job->is_paced = below(3) == 0;
     job->gathers = below(3) == 0;
     job->logs = below(2);
@@ -267,14 +270,10 @@ static bool run_receivers(void) /* true: all are empty */
     return are_empty;
 }
 
-/* An input that has failed even alone gets a longer turn. */
+/* A slow run that is repeated makes turns longer, up to 30 seconds. */
 static int idle_ticks_most(void)
 {
-    int longest = 0;
-    for (int i = 0; i < world.running_count; i++)
-        if (world.running[i]->runs > 4 && world.running[i]->longest_ticks > longest)
-            longest = world.running[i]->longest_ticks;
-    return IDLE_TICKS_MOST + 2 * longest;
+    return (int)evb_min(IDLE_TICKS_MOST + 2 * world.longest_repeated_ticks, TURN_TICKS_MOST);
 }
 
 static void run_tick(void)
@@ -403,6 +402,56 @@ START_TEST(recent_oversized_inputs_are_remembered_after_many_others)
 }
 END_TEST
 
+/* ---- the limit ---- */
+
+/* Starts the next job, which works for so long and then finds its receiver full. */
+static void refuse_after(int ticks)
+{
+    start_next();
+    struct job *job = world.running[--world.running_count];
+    world.tick += ticks;
+    world.receivers->events = world.receivers->capacity;
+    ck_assert(!publish(job, world.receivers, job->event));
+    end_run(job, EVB_ANSWER_FAILED);
+    world.receivers->events = 0;
+    run_loop();
+}
+
+START_TEST(silent_call_holds_up_others_for_30_seconds_at_most)
+{
+    static const struct {
+        int work_ms, turn_ms;
+    } turns[] = {{0, 250}, {1000, 2250}, {20000, 30000}, {3600000, 30000}};
+    world.sub->lanes->width = 2;
+    refuse_after(turns[_i].work_ms / TICK_MS);
+    start_next();
+    int began = world.tick;
+    while (!evb_flow_admits(world.flow, 1) && world.tick - began < END_TICKS) {
+        world.tick++;
+        run_loop();
+    }
+    ck_assert_int_eq((world.tick - began) * TICK_MS, turns[_i].turn_ms);
+}
+END_TEST
+
+START_TEST(limit_doubles_while_the_output_fits)
+{
+    static const int limits[] = {1, 2, 4, 4};
+    world.sub->lanes->width = 2;
+    world.receivers->capacity = 4;
+    refuse_after(0);
+    for (size_t i = 0; i < EVB_COUNT(limits); i++) {
+        ck_assert(evb_flow_admits(world.flow, limits[i] - 1));
+        ck_assert(!evb_flow_admits(world.flow, limits[i]));
+        start_next();
+        struct job *job = world.running[--world.running_count];
+        ck_assert(publish(job, world.receivers, job->event));
+        end_run(job, EVB_ANSWER_HANDLED);
+        world.receivers->events = 0;
+    }
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("flow");
@@ -413,5 +462,7 @@ int main(void)
     tcase_add_test(runs, crowd_of_oversized_inputs_ends);
     tcase_add_test(runs, inputs_that_never_return_give_up_their_entries);
     tcase_add_test(runs, recent_oversized_inputs_are_remembered_after_many_others);
+    tcase_add_loop_test(runs, silent_call_holds_up_others_for_30_seconds_at_most, 0, 4);
+    tcase_add_test(runs, limit_doubles_while_the_output_fits);
     return unit_run(suite);
 }
