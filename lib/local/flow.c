@@ -82,6 +82,16 @@ bool evb_flow_admits(struct evb_flow *flow, int running)
     return false;
 }
 
+bool evb_flow_must_yield(struct evb_flow *flow)
+{
+    if (flow->allowance_ms == EVB_NEVER_YIELD)
+        return false;
+    int64_t now_ms = evb_clock_rough_ms();
+    if (flow->yield_ms == 0)
+        flow->yield_ms = now_ms + flow->allowance_ms;
+    return now_ms >= flow->yield_ms;
+}
+
 void evb_flow_add(struct evb_flow *flow, int64_t share)
 {
     if (atomic_load(&flow->pending) == 0)

@@ -21,6 +21,7 @@
 
 enum { EVB_FLOW_PATIENCE_MS = 250 };    /* with a silent call, or an obstacle that does not drain */
 enum { EVB_FLOW_TURN_MOST_MS = 30000 }; /* for which a silent call can hold up others */
+enum { EVB_NEVER_YIELD = -1 };
 
 enum evb_flow_loss {
     EVB_FLOW_NO_LOSS,
@@ -123,8 +124,9 @@ struct evb_flow {
     /* loop only */
     bool job_parked; /* the backlog's job waits for `job` */
     struct evb_pause pause;
-    int64_t yield_ms; /* see evb_sub_yield_at() */
-    int64_t floor;    /* the fewest events in the obstacle, over all pauses since an input ended */
+    int64_t allowance_ms; /* see evb_sub_yield_after() */
+    int64_t yield_ms;     /* monotonic: the end of the allowance; 0: it has not begun */
+    int64_t floor; /* the fewest events in the obstacle, over all pauses since an input ended */
 };
 
 static inline bool evb_flow_is_blocked(const struct evb_flow *flow)
@@ -149,6 +151,9 @@ static inline bool evb_flow_allows(struct evb_flow *flow, int running) /* NULL a
 {
     return !flow || evb_flow_admits(flow, running);
 }
+
+/* Begins the allowance of evb_sub_yield_after() if necessary. True: it is used up. Loop only. */
+bool evb_flow_must_yield(struct evb_flow *flow);
 
 void evb_flow_add(struct evb_flow *flow, int64_t share);     /* a follow-up enters the outbox */
 void evb_flow_release(struct evb_flow *flow, int64_t share); /* a follow-up has left the outbox */

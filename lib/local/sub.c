@@ -610,8 +610,7 @@ static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_th
 
 static bool must_wait(struct evb_flow *flow)
 {
-    return flow && ((flow->yield_ms && evb_clock_rough_ms() >= flow->yield_ms) ||
-                    !evb_flow_admits(flow, 0));
+    return flow && (evb_flow_must_yield(flow) || !evb_flow_admits(flow, 0));
 }
 
 /* On the loop: hands over what waits, a turn's worth. */

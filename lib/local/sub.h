@@ -245,8 +245,9 @@ int evb_sub_make_extra(evbus_sub *sub);
 void evb_sub_trim_extra(evbus_sub *sub); /* gives it back if nothing is in it */
 /* Its events are inputs: gives it flow control. 0, or EVBUS_ENOMEM. */
 int evb_sub_make_flow(evbus_sub *sub, struct evb_flows *all, bool runs_offline);
-/* From this monotonic time on (0: never), its backlog starts no handler on the loop. Loop only. */
-void evb_sub_yield_at(evbus_sub *sub, int64_t at_ms);
+/* Its backlog starts handlers on the loop only for this long, or always with EVB_NEVER_YIELD. The
+ * time counts from its next turn, so that other handlers cannot use it all. Loop only. */
+void evb_sub_yield_after(evbus_sub *sub, int64_t allowance_ms);
 /* EVB_DELIVER_WORKERS: takes the lanes. */
 void evb_sub_set_lanes(evbus_sub *sub, struct evb_lanes *lanes, struct evb_workers *workers);
 void evb_sub_ref(evbus_sub *sub);

@@ -57,14 +57,15 @@ static void end(struct evb_flow *flow)
         post_resume(flow);
 }
 
-void evb_sub_yield_at(evbus_sub *sub, int64_t at_ms)
+void evb_sub_yield_after(evbus_sub *sub, int64_t allowance_ms)
 {
     struct evb_flow *flow = sub->extra->flow;
     if (flow->yield_ms && flow->job_parked) {
         flow->job_parked = false;
         evb_loop_post(sub->loop, &sub->backlog->job);
     }
-    flow->yield_ms = at_ms;
+    flow->allowance_ms = allowance_ms;
+    flow->yield_ms = 0;
 }
 
 int evb_sub_make_flow(evbus_sub *sub, struct evb_flows *all, bool runs_offline)
@@ -77,7 +78,8 @@ int evb_sub_make_flow(evbus_sub *sub, struct evb_flows *all, bool runs_offline)
                               .runs_offline = runs_offline,
                               .job.run = resume_job,
                               .post = post_resume,
-                              .end = end};
+                              .end = end,
+                              .allowance_ms = EVB_NEVER_YIELD};
     evb_list_init(&flow->parked);
     evb_list_init(&flow->node);
     return 0;

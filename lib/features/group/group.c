@@ -550,7 +550,7 @@ static void leave_group(struct evb_group *group, struct evb_member *member)
     }
     evb_list_remove(&member->node);
     member->of = NULL;
-    evb_sub_yield_at(member->sub, 0);
+    evb_sub_yield_after(member->sub, EVB_NEVER_YIELD);
     evb_sub_unref(member->sub);
 }
 

@@ -241,9 +241,9 @@ static void limit_handlers(const struct evb_group *group)
     const struct evb_group_backfill *backfill = &group->backfill;
     bool is_copying = backfill->used > 0 && (backfill->at_ms || group->announce.calls > 0);
     int64_t due_ms = longest_wait_ms(group) + 2 * evb_redis_round_trip_us(group->all->redis) / 1000;
-    int64_t at_ms = evb_clock_rough_ms() + (backfill->calls > 1 ? 0 : due_ms);
+    int64_t allowance_ms = backfill->calls > 1 ? 0 : due_ms;
     EVB_LIST_EACH(&group->members, node)
-        evb_sub_yield_at(evb_member_at(node)->sub, is_copying ? at_ms : 0);
+        evb_sub_yield_after(evb_member_at(node)->sub, is_copying ? allowance_ms : EVB_NEVER_YIELD);
 }
 
 /* Any member's progress makes room, so the wait adapts to how often a call finds some.
