@@ -147,7 +147,7 @@ static bool starves_receiver(struct evbus *bus, const evbus_event *event, int64_
 {
     struct evb_input *input = evb_input_find(bus, event);
     const struct evb_flow *flow = input ? input->sub->extra->flow : NULL;
-    bool has_failed = flow && atomic_load(&flow->expected) && !atomic_load(&flow->is_measured);
+    bool has_failed = flow && evb_flow_limit_after_refusal(flow) > 0;
     bool starves = has_failed && waited_ms >= evb_flow_turn_length_ms(flow) &&
                    atomic_load(&flow->calls) == bus->workers.count &&
                    evb_backpressure_has_rivals(bus);
@@ -164,7 +164,7 @@ static void note_waiting(struct evbus *bus, const evbus_event *event,
         return;
     struct evb_flow *flow = evb_flow_of(input);
     evb_shortage_note_lack(input);
-    if (obstacle->needs_worker && atomic_load(&flow->expected))
+    if (obstacle->needs_worker && evb_flow_is_limited(flow))
         evb_flow_keep_turn(flow);
     evb_input_unref(input);
 }

@@ -737,7 +737,7 @@ static void note_shortage(struct evbus *bus, const evbus_event *event,
     if (!backlog && publish->part && bus->wants_redis)
         refusal.interrupted_us = evb_outbox_interrupted_us(&publish->part->redis.outbox);
     if (backlog && evb_backpressure_has_rivals(bus)) /* alone, the call might have waited */
-        refusal.interrupted_us = INT64_MAX;
+        refusal.has_rivals = true;
     evb_shortage_refuse(input, &refusal);
     evb_input_unref(input);
 }

@@ -2,6 +2,10 @@
 #include "local/flow.h"
 #include "base/clock.h"
 
+/* Each call that fits reduces `call_share` by one part in this many. */
+enum { DECAY_AFTER_OVERFLOW = 8, DECAY_AFTER_REFUSAL = 24 };
+enum { LIMIT_MOST = 4096 }; /* concurrent calls; a limit that reaches this ends */
+
 /* Beyond half of the outbox, a subscription may hold as much as is left of the third quarter. It
  * may be the one that drains a full Redis, with its follow-ups behind refused ones. */
 static bool has_its_share(int64_t pending, int64_t reserved)
@@ -13,16 +17,19 @@ static bool has_its_share(int64_t pending, int64_t reserved)
 
 static bool has_room(struct evb_flow *flow, int64_t pending, int running)
 {
-    int64_t expected = atomic_load(&flow->solo) ? EVB_WHOLE_OUTBOX : atomic_load(&flow->expected);
+    int64_t share = atomic_load(&flow->solo) ? EVB_WHOLE_OUTBOX : atomic_load(&flow->call_share);
     if (pending > 0 && has_its_share(pending, atomic_load(flow->all->reserved)))
         return false;
-    if (expected == 0)
+    if (share == 0)
         return true;
-    int ignored = atomic_load(&flow->ignored), counted = running > ignored ? running - ignored : 0;
+    int ignored = atomic_load(&flow->ignored);
     if (atomic_load(&flow->calls) > ignored && !atomic_load(&flow->turn_ms))
         evb_flow_begin_turn(flow, 0);
-    int64_t taken = expected == EVB_WHOLE_OUTBOX || atomic_load(&flow->is_measured) ? pending : 0;
-    return !atomic_load(&flow->alone) && counted < (EVB_WHOLE_OUTBOX - taken) / expected;
+    int64_t room = EVB_WHOLE_OUTBOX;
+    if (share == EVB_WHOLE_OUTBOX || atomic_load(&flow->limit_cause) == EVB_LIMIT_OVERFLOW)
+        room -= pending;
+    int64_t counted = evb_max(running - ignored, 0);
+    return !atomic_load(&flow->alone) && counted < room / share;
 }
 
 void evb_flow_resume(struct evb_flow *flow)
@@ -107,47 +114,76 @@ void evb_flow_release(struct evb_flow *flow, int64_t share)
         evb_flow_resume(flow);
 }
 
-void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed)
+static void limit_to_output(struct evb_flow *flow, int64_t output)
 {
-    enum { NEGLIGIBLE = 4096 }; /* calls for each outbox */
-    int64_t expected = atomic_load(&flow->expected);
-    if (overflowed)
-        atomic_store(&flow->is_measured, true);
-    else if (expected == 0)
+    atomic_store(&flow->limit_cause, EVB_LIMIT_OVERFLOW);
+    if (output > atomic_load(&flow->call_share))
+        atomic_store(&flow->call_share, evb_min(output, EVB_WHOLE_OUTBOX));
+}
+
+static void decay_share(struct evb_flow *flow, int64_t output)
+{
+    int64_t share = atomic_load(&flow->call_share);
+    if (share == 0)
         return;
-    bool is_measured = atomic_load(&flow->is_measured);
-    int64_t decayed = expected - expected / (is_measured ? 8 : 24);
-    if (overflowed && output > expected)
-        atomic_store(&flow->expected, evb_min(output, EVB_WHOLE_OUTBOX));
-    if (overflowed || (is_measured && output >= decayed))
-        return;
-    if (decayed > EVB_WHOLE_OUTBOX / NEGLIGIBLE)
-        atomic_store(&flow->expected, decayed);
+    if (atomic_load(&flow->limit_cause) == EVB_LIMIT_OVERFLOW) {
+        share -= share / DECAY_AFTER_OVERFLOW;
+        if (output >= share)
+            return;
+    } else {
+        share -= share / DECAY_AFTER_REFUSAL;
+    }
+    if (share > EVB_WHOLE_OUTBOX / LIMIT_MOST)
+        atomic_store(&flow->call_share, share);
     else
         evb_flow_clear_limit(flow);
 }
 
+void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed)
+{
+    if (overflowed)
+        limit_to_output(flow, output);
+    else
+        decay_share(flow, output);
+}
+
 void evb_flow_raise_limit(struct evb_flow *flow, int64_t used)
 {
-    int64_t share = atomic_load(&flow->expected);
+    int64_t share = atomic_load(&flow->call_share);
     if (share == 0 || used == 0 || used > EVB_WHOLE_OUTBOX)
         return;
     int64_t largest = evb_max(atomic_load(&flow->largest_use), used);
     atomic_store(&flow->largest_use, largest);
     if (largest < share) /* a concurrent change of the limit wins */
-        atomic_compare_exchange_strong(&flow->expected, &share, evb_max(share / 2, largest));
+        atomic_compare_exchange_strong(&flow->call_share, &share, evb_max(share / 2, largest));
+}
+
+void evb_flow_lower_limit(struct evb_flow *flow, int width)
+{
+    int64_t share = atomic_load(&flow->call_share);
+    int64_t limit = share ? evb_min(width, EVB_WHOLE_OUTBOX / share) : width;
+    atomic_store(&flow->call_share, EVB_WHOLE_OUTBOX / evb_max(limit - 1, 1));
+    atomic_store(&flow->limit_cause, EVB_LIMIT_REFUSAL);
 }
 
 void evb_flow_clear_limit(struct evb_flow *flow)
 {
-    atomic_store(&flow->expected, 0);
+    atomic_store(&flow->call_share, 0);
     atomic_store(&flow->work_ms, 0);
     atomic_store(&flow->largest_use, 0);
 }
 
+int64_t evb_flow_limit_after_refusal(const struct evb_flow *flow)
+{
+    int64_t share = atomic_load(&flow->call_share);
+    if (share == 0 || atomic_load(&flow->limit_cause) != EVB_LIMIT_REFUSAL)
+        return 0;
+    return EVB_WHOLE_OUTBOX / share;
+}
+
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share)
 {
-    bool was_short = atomic_load(&flow->expected) || atomic_load(&flow->solo);
+    bool was_short = evb_flow_is_limited(flow) || atomic_load(&flow->solo);
     return was_short && atomic_load(&flow->pending) + share <= EVB_WHOLE_OUTBOX;
 }
 

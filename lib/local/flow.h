@@ -57,6 +57,20 @@ struct evb_optional {     /* output without which the handler succeeds */
     int credit;           /* successes less failures after its refusal */
 };
 
+/* An input that was short of room; zeroed: none. It fits into one atomic word. */
+struct evb_returning {
+    uint32_t name;     /* as in struct evb_run, like `shortages` and `is_oversized` */
+    uint16_t alone_ms; /* the duration of its last run if that was alone, up to the longest turn */
+    uint8_t shortages;
+    bool is_oversized;
+};
+_Static_assert(EVB_FLOW_TURN_MOST_MS <= UINT16_MAX, "alone_ms holds the longest turn");
+
+enum evb_limit_cause {
+    EVB_LIMIT_REFUSAL, /* a run has failed before its whole output was known */
+    EVB_LIMIT_OVERFLOW /* the outbox has dropped follow-ups of a run, whose output is known */
+};
+
 struct evb_flows { /* of a bus */
     /* fixed after init */
     const _Atomic int64_t *reserved; /* borrowed: the share of its outbox that follow-ups have */
@@ -91,8 +105,8 @@ struct evb_flow {
     atomic_bool has_parked;       /* `parked` is not empty */
 
     /* atomic: the limit on concurrency */
-    _Atomic int64_t expected;  /* the share of the room that each call gets; 0: no limit */
-    atomic_bool is_measured;   /* that is the output of a call that overflowed the outbox */
+    _Atomic int64_t call_share; /* the share of the room that each call gets; 0: no limit */
+    _Atomic enum evb_limit_cause limit_cause;
     atomic_int calls, ignored; /* that are running; those that the limit no longer counts */
     _Atomic int64_t turn_ms;   /* monotonic: when all running calls become `ignored`; 0: never */
     _Atomic int64_t
@@ -108,8 +122,8 @@ struct evb_flow {
     const void *_Atomic alone; /* only compared: such an input that has the turn, or NULL */
     _Atomic int64_t floor_ms; /* monotonic: when `floor` was reached; 0: an input has ended since */
     _Atomic int64_t seen_ms;  /* monotonic: when a pause last checked the obstacle */
-    _Atomic uint64_t returning[128]; /* a cache of inputs that were short of room */
-    atomic_bool has_returning;       /* it has had an entry, so it must be searched */
+    _Atomic struct evb_returning returning[128]; /* a cache of inputs that were short of room */
+    atomic_bool has_returning;                   /* it has had an entry, so it must be searched */
 
     /* under the subscription's lock */
     struct evb_optional optional[4];
@@ -128,6 +142,11 @@ struct evb_flow {
     int64_t yield_ms;     /* monotonic: the end of the allowance; 0: it has not begun */
     int64_t floor; /* the fewest events in the obstacle, over all pauses since an input ended */
 };
+
+static inline bool evb_flow_is_limited(const struct evb_flow *flow)
+{
+    return atomic_load(&flow->call_share) != 0;
+}
 
 static inline bool evb_flow_is_blocked(const struct evb_flow *flow)
 {
@@ -163,7 +182,10 @@ void evb_flow_note_call(struct evb_flow *flow, int64_t output, bool overflowed);
 /* A call has succeeded with this share of the room. One oversized input may have lowered the limit,
  * so it doubles as far as the largest such share allows. */
 void evb_flow_raise_limit(struct evb_flow *flow, int64_t used);
+/* A run has failed after a refusal: lowers the limit by one. `width` calls run without a limit. */
+void evb_flow_lower_limit(struct evb_flow *flow, int width);
 void evb_flow_clear_limit(struct evb_flow *flow);
+int64_t evb_flow_limit_after_refusal(const struct evb_flow *flow); /* 0: no refusal has set one */
 /* Whether a follow-up may exceed what other subscriptions have left of the outbox. This lets a call
  * that has overflowed succeed when it is repeated. */
 bool evb_flow_may_exceed(const struct evb_flow *flow, int64_t share);

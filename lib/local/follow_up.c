@@ -1,7 +1,10 @@
 /* follow_up.c - counts the follow-ups of inputs, and completes the inputs that wait for them. */
 #include "local/follow_up.h"
 #include "base/alloc.h"
+#include "base/drop.h"
+#include "base/fork.h"
 #include "local/shortage.h"
+#include <limits.h>
 
 static bool is_inherited(const struct evb_input *input)
 {
@@ -15,8 +18,11 @@ static void input_free(struct evb_input *input)
     evb_shortage_leave(input);
     evb_input_unref(atomic_load(&input->batch));
     evb_sub_unref(input->sub);
-    for (struct evb_tally *tally; (tally = input->run.tallies); evb_free(tally))
+    while (input->run.tallies) {
+        struct evb_tally *tally = input->run.tallies;
         input->run.tallies = tally->next;
+        evb_free(tally);
+    }
     evb_free(input->dropped);
     evb_free(input);
 }
@@ -268,8 +274,8 @@ int evb_input_end_pull(struct evb_input *input)
     if (input->run.inputs > 1 && !is_inherited(input))
         evb_shortage_finish(input);
     const struct evb_flow *flow = evb_flow_of(input);
-    int64_t expected = atomic_load(&flow->is_measured) ? 0 : atomic_load(&flow->expected);
-    int most = atomic_load(&flow->solo) ? 1 : expected ? (int)(EVB_WHOLE_OUTBOX / expected) : 0;
+    int most =
+        atomic_load(&flow->solo) ? 1 : (int)evb_min(evb_flow_limit_after_refusal(flow), INT_MAX);
     evb_input_unref(input);
     return most;
 }

@@ -3,10 +3,12 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/map.h"
+#include "base/rand.h"
+#include <limits.h>
 
 /* lib/DESIGN.md gives the reasons. */
 enum { TIMEOUTS_MOST = 8 };
-enum { ALONE_FROM = 3, OVERSIZED = 7 }; /* `shortages`; the latter is also its mask */
+enum { ALONE_FROM = 3 }; /* shortages */
 enum { YIELD_EVERY = 16 };
 enum { CREDIT_LEAST = 2, CREDIT_MOST = 1000 };
 enum { CHAIN_MOST = 16 }; /* subscriptions that wait for each other */
@@ -111,8 +113,11 @@ static bool add_credit(struct evb_flow *flow, const void *obstacle, uint32_t typ
     if (row->obstacle != obstacle)
         *row = (struct evb_optional){.obstacle = obstacle};
     bool was = row->credit >= CREDIT_LEAST && has_type(row, type);
-    if (!has_type(row, type) && row->type_count++ < EVB_COUNT(row->types))
-        row->types[row->type_count - 1] = type;
+    if (!has_type(row, type)) {
+        if (row->type_count < EVB_COUNT(row->types))
+            row->types[row->type_count] = type;
+        row->type_count++;
+    }
     row->credit = (int)evb_min(evb_max(row->credit + credit, 0), CREDIT_MOST);
     bool is = !was && row->credit >= CREDIT_LEAST;
     pthread_mutex_unlock(&flow->sub->lock);
@@ -121,43 +126,74 @@ static bool add_credit(struct evb_flow *flow, const void *obstacle, uint32_t typ
 
 /* ---- the inputs that are to come back ---- */
 
-/* An entry has an input's name, with its number of shortages in the lowest bits. The upper half is
- * the duration in milliseconds of its last run alone. */
-static int shortages_in(uint64_t entry, const struct evb_input *input)
+static const struct evb_returning no_entry;
+
+static bool is_used(struct evb_returning entry)
 {
-    uint32_t shortages = (uint32_t)entry ^ input->run.name;
-    return shortages <= OVERSIZED ? (int)shortages : 0;
+    return entry.shortages > 0 || entry.is_oversized;
 }
 
-/* The input's entry, or else the cheapest to lose: free, OVERSIZED, fewest shortages. */
-static _Atomic uint64_t *entry_of(const struct evb_input *input)
+static bool belongs_to(struct evb_returning entry, const struct evb_input *input)
 {
-    static const int worth[OVERSIZED + 1] = {0, 2, 3, 4, [OVERSIZED] = 1};
+    return entry.name == input->run.name && is_used(entry);
+}
+
+/* From the cheapest entry to lose: free, oversized, and then by the number of shortages. */
+static int worth_of(struct evb_returning entry)
+{
+    return is_used(entry) ? 1 + entry.shortages : 0;
+}
+
+/* The slot with the input's entry, or else the one that is worth least. */
+static _Atomic struct evb_returning *slot_of(const struct evb_input *input)
+{
     struct evb_flow *flow = evb_flow_of(input);
-    _Atomic uint64_t *least = flow->returning;
-    size_t count = atomic_load(&flow->has_returning) ? EVB_COUNT(flow->returning) : 0;
-    for (_Atomic uint64_t *entry = flow->returning; entry < flow->returning + count; entry++) {
-        if (shortages_in(*entry, input))
-            return entry;
-        least = worth[*entry & OVERSIZED] < worth[*least & OVERSIZED] ? entry : least;
+    _Atomic struct evb_returning *cheapest = flow->returning;
+    if (!atomic_load(&flow->has_returning))
+        return cheapest;
+    int least = INT_MAX;
+    for (size_t i = 0; i < EVB_COUNT(flow->returning); i++) {
+        struct evb_returning entry = atomic_load(&flow->returning[i]);
+        if (belongs_to(entry, input))
+            return &flow->returning[i];
+        if (worth_of(entry) < least) {
+            least = worth_of(entry);
+            cheapest = &flow->returning[i];
+        }
     }
-    return least;
+    return cheapest;
 }
 
-/* The input of an entry may never come back, so a full table gives up a random one instead: always
- * among those that are OVERSIZED, and sometimes among the others. */
-static void store_entry(const struct evb_input *input, uint64_t shortages, uint64_t run_ms)
+/* The input of an entry may never come back, so a full table gives up a random one instead of the
+ * cheapest: always among those that are oversized, and sometimes among the others. */
+static bool replaces_at_random(struct evb_returning cheapest, struct evb_returning any)
+{
+    if (cheapest.is_oversized)
+        return any.is_oversized;
+    return evb_rand_below(YIELD_EVERY) == 0;
+}
+
+static void store_entry(const struct evb_input *input, struct evb_returning entry)
 {
     struct evb_flow *flow = evb_flow_of(input);
-    int64_t now_us = evb_clock_mono_us();
-    uint64_t dice = evb_hash((const char *)&now_us, sizeof now_us);
-    _Atomic uint64_t *entry = entry_of(input);
-    _Atomic uint64_t *any = &flow->returning[dice / YIELD_EVERY % EVB_COUNT(flow->returning)];
-    uint64_t other = shortages_in(*entry, input) ? 0 : *entry & OVERSIZED;
-    if (other == OVERSIZED ? (*any & OVERSIZED) == OVERSIZED : other && dice % YIELD_EVERY == 0)
-        entry = any;
-    atomic_store(entry, run_ms << 32 | input->run.name | shortages);
+    _Atomic struct evb_returning *slot = slot_of(input);
+    struct evb_returning old = atomic_load(slot);
+    if (is_used(old) && !belongs_to(old, input)) {
+        size_t any = (size_t)evb_rand_below(EVB_COUNT(flow->returning));
+        if (replaces_at_random(old, atomic_load(&flow->returning[any])))
+            slot = &flow->returning[any];
+    }
+    entry.name = input->run.name;
+    atomic_store(slot, entry);
     atomic_store(&flow->has_returning, true);
+}
+
+static struct evb_returning take_entry(const struct evb_input *input)
+{
+    _Atomic struct evb_returning *slot = slot_of(input);
+    if (!belongs_to(atomic_load(slot), input))
+        return no_entry;
+    return atomic_exchange(slot, no_entry);
 }
 
 static uint32_t hash_of(struct evb_text text)
@@ -169,8 +205,12 @@ void evb_shortage_arrive(struct evb_input *input, const evbus_event *event)
 {
     struct evb_flow *flow = evb_flow_of(input);
     input->run.inputs = 1;
-    input->run.name = hash_of(event->id.length ? event->id : event->data) & ~(uint32_t)OVERSIZED;
-    input->run.shortages = shortages_in(atomic_load(entry_of(input)), input);
+    input->run.name = hash_of(event->id.length ? event->id : event->data);
+    struct evb_returning entry = atomic_load(slot_of(input));
+    if (!belongs_to(entry, input))
+        return;
+    input->run.shortages = entry.shortages;
+    input->run.is_oversized = entry.is_oversized;
     if (input->run.shortages != ALONE_FROM)
         return;
     atomic_store(&input->run.wants_solo, true);
@@ -181,8 +221,12 @@ void evb_shortage_arrive(struct evb_input *input, const evbus_event *event)
 
 bool evb_shortage_leave(struct evb_input *input)
 {
-    return input->run.shortages && atomic_exchange(&input->run.wants_solo, false) &&
-           atomic_fetch_sub(&evb_flow_of(input)->solo_inputs, 1);
+    if (input->run.shortages != ALONE_FROM)
+        return false;
+    bool was_waiting = atomic_exchange(&input->run.wants_solo, false);
+    if (was_waiting)
+        atomic_fetch_sub(&evb_flow_of(input)->solo_inputs, 1);
+    return was_waiting;
 }
 
 void evb_shortage_begin(struct evb_input *input)
@@ -190,14 +234,14 @@ void evb_shortage_begin(struct evb_input *input)
     struct evb_flow *flow = evb_flow_of(input);
     atomic_store_explicit(&input->run.is_disturbed, false, memory_order_relaxed);
     atomic_store_explicit(&input->run.began_us, evb_clock_mono_us(), memory_order_release);
-    if (!input->run.shortages && !atomic_load(&flow->expected) && !atomic_load(&flow->solo))
+    bool has_returned = input->run.shortages > 0 || input->run.is_oversized;
+    if (!has_returned && !evb_flow_is_limited(flow) && !atomic_load(&flow->solo))
         return;
-    _Atomic uint64_t *own = input->run.shortages ? entry_of(input) : NULL;
-    uint64_t entry = own && shortages_in(*own, input) ? atomic_exchange(own, 0) : 0;
+    struct evb_returning entry = has_returned ? take_entry(input) : no_entry;
     atomic_store(&input->run.is_counted, true);
     if (evb_shortage_leave(input))
         atomic_store(&flow->alone, input);
-    evb_flow_begin_turn(flow, (int64_t)(entry >> 32));
+    evb_flow_begin_turn(flow, entry.alone_ms);
 }
 
 bool evb_shortage_check_turn(struct evb_flow *flow)
@@ -296,8 +340,10 @@ void evb_shortage_count(struct evb_input *input, struct evb_obstacle obstacle, i
 /* A pull of several inputs can be repeated with fewer. */
 static bool is_lasting(struct evb_input *input, const struct evb_refusal *refusal)
 {
-    if (input->run.shortages == OVERSIZED || input->run.inputs > 1)
-        return input->run.inputs == 1;
+    if (input->run.inputs > 1)
+        return false;
+    if (input->run.is_oversized)
+        return true;
     if (refusal->share)
         return evb_shortage_is_too_much(input, refusal->share);
     struct evb_fill fill = evb_flow_of(input)->all->measure(refusal->obstacle);
@@ -333,6 +379,8 @@ void evb_shortage_refuse(struct evb_input *input, const struct evb_refusal *refu
         return;
     evb_shortage_note_lack(input);
     evb_shortage_note_outage(input, refusal->interrupted_us);
+    if (refusal->has_rivals)
+        atomic_store(&run->is_disturbed, true);
     set_obstacle(evb_flow_of(input), obstacle);
     bool lasts = is_lasting(input, refusal);
     atomic_store(&run->loss, obstacle.backlog
@@ -351,17 +399,26 @@ void evb_shortage_note_publish(struct evb_input *input, const evbus_event *event
         atomic_store(&run->loss, EVB_FLOW_NO_LOSS);
 }
 
-/* A run that began without room says nothing about its input. */
 void evb_shortage_remember(const struct evb_input *input)
 {
-    int64_t began_us = atomic_load(&input->run.began_us), now_us = evb_clock_mono_us();
-    bool counts = !atomic_load(&evb_flow_of(input)->is_stuck);
-    uint64_t own = (uint64_t)input->run.shortages + (counts && input->run.shortages < ALONE_FROM);
-    bool was_alone = counts && input->run.shortages == ALONE_FROM && is_conclusive(&input->run);
-    int64_t work_us = evb_max(atomic_load(&input->run.lacked_us) - began_us, 0);
-    atomic_store(&evb_flow_of(input)->work_ms, work_us / 1000);
-    if (own)
-        store_entry(input, own, was_alone ? (uint64_t)(now_us - began_us) / 1000 : 0);
+    const struct evb_run *run = &input->run;
+    struct evb_flow *flow = evb_flow_of(input);
+    int64_t began_us = atomic_load(&run->began_us);
+    int64_t work_us = evb_max(atomic_load(&run->lacked_us) - began_us, 0);
+    atomic_store(&flow->work_ms, work_us / 1000);
+
+    struct evb_returning entry = {.shortages = (uint8_t)run->shortages,
+                                  .is_oversized = run->is_oversized};
+    /* A run that began without room says nothing about its input. */
+    bool counts = !atomic_load(&flow->is_stuck) && !run->is_oversized;
+    if (counts && run->shortages < ALONE_FROM) {
+        entry.shortages++;
+    } else if (counts && is_conclusive(run)) {
+        int64_t alone_ms = (evb_clock_mono_us() - began_us) / 1000;
+        entry.alone_ms = (uint16_t)evb_min(alone_ms, EVB_FLOW_TURN_MOST_MS);
+    }
+    if (is_used(entry))
+        store_entry(input, entry);
 }
 
 /* ---- results ---- */
@@ -376,10 +433,7 @@ static bool wait_for_room(const struct evb_input *input)
         evb_shortage_forget(flow);
         return false;
     }
-    int width = flow->sub->lanes ? flow->sub->lanes->width : input->run.inputs;
-    int64_t limit = evb_min(width, EVB_WHOLE_OUTBOX / evb_max(atomic_load(&flow->expected), 1));
-    atomic_store(&flow->expected, EVB_WHOLE_OUTBOX / evb_max(limit - 1, 1));
-    atomic_store(&flow->is_measured, false);
+    evb_flow_lower_limit(flow, flow->sub->lanes ? flow->sub->lanes->width : input->run.inputs);
     return true;
 }
 
@@ -400,10 +454,12 @@ bool evb_shortage_excuses(struct evb_input *input, const struct evb_result *resu
     if (loss == EVB_FLOW_NO_LOSS || result->permanent)
         return false;
     bool passes = loss == EVB_FLOW_OUTBOX_FULL || loss == EVB_FLOW_BACKLOG_FULL;
-    if (!passes) /* its other attempts need no run of their own */
-        store_entry(input, OVERSIZED, 0);
-    if (passes && !(passes = wait_for_room(refused)))
+    if (!passes) { /* its other attempts need no run of their own */
+        store_entry(input, (struct evb_returning){.is_oversized = true});
+    } else if (!wait_for_room(refused)) {
+        passes = false;
         loss = EVB_FLOW_CYCLE;
+    }
     if (passes)
         evb_shortage_remember(input);
     else
@@ -418,7 +474,7 @@ void evb_shortage_finish(const struct evb_input *input)
     const struct evb_run *run = &input->run;
     struct evb_flow *flow = evb_flow_of(input);
     const void *obstacle = atomic_load(&run->refused_by);
-    if ((!obstacle && !atomic_load(&flow->expected) && !atomic_load(&flow->floor_ms)) ||
+    if ((!obstacle && !evb_flow_is_limited(flow) && !atomic_load(&flow->floor_ms)) ||
         atomic_load(&run->failures))
         return;
     if (obstacle && add_credit(flow, obstacle, atomic_load(&run->type), 1))
@@ -438,7 +494,8 @@ static bool has_enough_room(struct evb_flow *flow, struct evb_fill level)
     struct evb_pause *pause = &flow->pause;
     int64_t now_ms = evb_clock_mono_ms();
     if (pause->first == 0)
-        *pause = (struct evb_pause){level.events, level.events, now_ms, now_ms, false, false};
+        *pause = (struct evb_pause){
+            .first = level.events, .lowest = level.events, .began_ms = now_ms, .lowest_ms = now_ms};
     if (level.events < pause->lowest) {
         pause->lowest = level.events;
         pause->lowest_ms = now_ms;
@@ -447,7 +504,7 @@ static bool has_enough_room(struct evb_flow *flow, struct evb_fill level)
                            pause->first - level.events <= (pause->first - pause->lowest) / 4;
     bool needs_all =
         atomic_load(&flow->solo) ||
-        (atomic_load(&flow->expected) == EVB_WHOLE_OUTBOX && !atomic_load(&flow->timeouts));
+        (atomic_load(&flow->call_share) == EVB_WHOLE_OUTBOX && !atomic_load(&flow->timeouts));
     return level.events == 0 || (evb_fill_is_well(&level) && !needs_all) ||
            (pause->is_contested && level.events < level.max_events &&
             level.bytes + level.bytes / level.events <= level.max_bytes);
@@ -477,7 +534,7 @@ void evb_shortage_clear(struct evb_flow *flow)
 {
     evb_shortage_forget(flow);
     for (size_t i = 0; i < EVB_COUNT(flow->returning); i++)
-        atomic_store(&flow->returning[i], 0);
+        atomic_store(&flow->returning[i], no_entry);
     pthread_mutex_lock(&flow->sub->lock);
     for (size_t i = 0; i < EVB_COUNT(flow->optional); i++)
         flow->optional[i] = (struct evb_optional){0};

@@ -16,6 +16,7 @@ struct evb_refusal { /* of a publish call; the pointers are borrowed */
     int64_t size;           /* its bytes in the outbox; 0 for a backlog */
     int64_t share;          /* of a follow-up that the outbox has refused; else 0 */
     int64_t interrupted_us; /* as for evb_shortage_note_outage() */
+    bool has_rivals;        /* other workers were waiting for a worker */
 };
 
 static inline struct evb_flow *evb_flow_of(const struct evb_input *input)

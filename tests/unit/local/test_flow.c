@@ -4,6 +4,7 @@
  */
 #include "base/clock.h"
 #include "base/map.h"
+#include "base/rand.h"
 #include "config/config.h"
 #include "fixtures/unit.h"
 #include "local/follow_up.h"
@@ -50,6 +51,12 @@ static int redeliveries, burials;
 static int below(int limit)
 {
     return (int)(roll(&world.dice) % (uint32_t)limit);
+}
+
+static void fill_from_seed(void *bytes, size_t length)
+{
+    for (size_t i = 0; i < length; i++)
+        ((unsigned char *)bytes)[i] = (unsigned char)below(256);
 }
 
 static void expect(enum invariant invariant, bool holds, const char *what)
@@ -223,6 +230,7 @@ static void make_world(uint32_t seed)
     memset(&world, 0, sizeof world);
     world.seed = seed;
     world.dice = seed * 2654435761U | 1;
+    evb_rand_set(fill_from_seed);
     world.workers = 1 + below(WORKERS);
     world.sub = evb_sub_new();
     world.sub->keeper = &world;
