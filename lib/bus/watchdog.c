@@ -31,10 +31,10 @@ static struct evb_load handler_load(evbus_sub *sub)
 static int64_t count_finished(const evbus_sub *sub)
 {
     if (sub->source == EVB_SOURCE_GROUP && sub->extra->timeout_ms)
-        return atomic_load(&sub->extra->in_time);
+        return atomic_load(&sub->extra->in_time) + atomic_load(&sub->extra->postponed);
     if (sub->source == EVB_SOURCE_GROUP)
         return atomic_load(&sub->extra->acked) + atomic_load(&sub->failed) +
-               atomic_load(&sub->extra->in_time);
+               atomic_load(&sub->extra->postponed);
     return evbus_sub_stat(sub, "delivered") + atomic_load(&sub->failed);
 }
 

@@ -75,7 +75,7 @@ static bool begin_limited(struct evb_call *call)
 static void end_limited(struct evb_call *call, const struct evb_result *result)
 {
     struct evb_limit *limit = call->sub->limit;
-    if (call->is_poll || call->is_expired)
+    if (call->is_poll || call->is_expired || call->is_skipped)
         return;
     if (result->answer == EVB_ANSWER_NOT_CALLED)
         atomic_fetch_sub(&limit->begun, 1);
@@ -109,13 +109,15 @@ bool evb_call_begin(struct evb_call *call)
         }
     if (extra->retry)
         extra->retry->begin_call(call);
-    if (call->is_expired) {
+    if (call->is_expired || call->is_skipped) {
         end_from(call, 0, &(struct evb_result){.answer = EVB_ANSWER_HANDLED});
-    } else if (evb_event_input(call->event)) {
+        return false;
+    }
+    if (evb_event_input(call->event)) {
         evb_shortage_begin(call->event->input);
         evb_flow_count_calls(call->event->input->sub->extra->flow, 1);
     }
-    return !call->is_expired;
+    return true;
 }
 
 void evb_call_end(struct evb_call *call, const struct evb_result *result)

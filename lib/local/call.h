@@ -10,7 +10,9 @@
 struct evb_call {
     evbus_sub *sub;     /* borrowed */
     evbus_event *event; /* borrowed: as it was delivered */
-    bool is_expired;    /* ends as handled without a handler call: a late request, or a skip */
+    /* With either of these, it ends as handled without a handler call. */
+    bool is_expired; /* a request whose requester no longer waits */
+    bool is_skipped; /* at an operator's request; set after the stages have begun */
 
     /* written by stages */
     evbus_event *view; /* ref: what the handler gets instead of `event`, or NULL */
@@ -35,7 +37,7 @@ int evb_sub_add_stage(evbus_sub *sub, const struct evb_stage *stage);
 int evb_sub_set_limit(evbus_sub *sub, int64_t most, void (*leave)(evbus_sub *sub));
 
 /* `call` has `sub` and `event`, and is otherwise zero. True: evb_call_end() must follow. False: a
- * stage has refused the event, or it is an expired request, which is counted and settled. */
+ * stage has refused the event, or it has ended as expired or skipped. */
 bool evb_call_begin(struct evb_call *call);
 void evb_call_end(struct evb_call *call, const struct evb_result *result);
 

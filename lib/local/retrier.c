@@ -176,7 +176,7 @@ static void skip_call(struct attempts *attempts, struct evb_call *call)
 {
     struct evb_retrier *retrier = attempts->retrier;
     const char *id = evbus_event_id(attempts->event);
-    call->is_expired = true;
+    call->is_skipped = true;
     evb_log(retrier->log, EVBUS_LOG_WARNING,
             "event %s of type %s is skipped at an operator's request", id,
             attempts->event->type.ptr);

@@ -131,7 +131,8 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     _Atomic int64_t polled;
     atomic_int blocked;              /* handler calls that simulated time does not wait for */
     _Atomic int64_t acked;           /* in a group: acknowledged jobs */
-    _Atomic int64_t in_time;         /* jobs that were postponed, or ended before their timeout */
+    _Atomic int64_t in_time;         /* jobs that ended before their timeout */
+    _Atomic int64_t postponed;       /* jobs that were postponed */
     _Atomic int64_t leading;         /* its fencing number while it leads; 0: it does not */
     int64_t held_events, held_bytes; /* under the subscription's lock: what hold() keeps; its bounds
                                         are size and bytes */

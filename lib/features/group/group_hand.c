@@ -86,8 +86,10 @@ static bool end(struct evb_hold *hold, int from, int to, const evbus_event *even
         atomic_compare_exchange_strong(&hold->base.last_run, &unreported, EVB_LAST_NO);
     }
     if (hold->sub) {
-        if (to == POSTPONED || (hold->timeout_ms && (to == HANDLED || to == FAILED ||
-                                                     to == REJECTED || to == DISCARDED)))
+        if (to == POSTPONED)
+            atomic_fetch_add_explicit(&hold->sub->extra->postponed, 1, memory_order_relaxed);
+        if (hold->timeout_ms &&
+            (to == HANDLED || to == FAILED || to == REJECTED || to == DISCARDED))
             atomic_fetch_add_explicit(&hold->sub->extra->in_time, 1, memory_order_relaxed);
         count_end(hold, to, event, reason);
         struct evb_limit *limit = hold->sub->limit; /* call.c counts the calls of handlers */

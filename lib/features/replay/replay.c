@@ -149,8 +149,8 @@ static bool is_recalled(evbus_event *event, void *progress)
 static bool goes_first(const struct evb_replay *replay, const struct evb_input *input)
 {
     const evbus_sub *sub = replay->sub;
-    bool may_block =
-        atomic_load(&sub->extra->flow->is_stuck) || input->run.shortages >= SHORTAGES_IN_FRONT;
+    bool may_block = atomic_load(&sub->extra->flow->is_stuck) || input->run.is_oversized ||
+                     input->run.shortages >= SHORTAGES_IN_FRONT;
     return evb_progress_has_checkpoint(&replay->progress) && !sub->extra->retrier &&
            (!may_block || evb_bus_is_draining(bus_of(replay)));
 }
