@@ -1,6 +1,7 @@
 /* flow.c - decides whether a subscription may start another event. Any thread. */
 #include "local/flow.h"
 #include "base/clock.h"
+#include "base/err_assert.h"
 
 /* Each call that fits reduces `call_share` by one part in this many. */
 enum { DECAY_AFTER_OVERFLOW = 8, DECAY_AFTER_REFUSAL = 24 };
@@ -22,6 +23,7 @@ static bool has_room(struct evb_flow *flow, int64_t pending, int running)
         return false;
     if (share == 0)
         return true;
+    EVB_ASSERT(share > 0 && share <= EVB_WHOLE_OUTBOX);
     int ignored = atomic_load(&flow->ignored);
     if (atomic_load(&flow->calls) > ignored && !atomic_load(&flow->turn_ms))
         evb_flow_begin_turn(flow, 0);
@@ -64,6 +66,7 @@ void evb_flow_keep_turn(struct evb_flow *flow)
 void evb_flow_count_calls(struct evb_flow *flow, int change)
 {
     int calls = atomic_fetch_add(&flow->calls, change) + change;
+    EVB_ASSERT(calls >= 0);
     if (atomic_load(&flow->ignored) > calls)
         atomic_store(&flow->ignored, calls);
 }
@@ -109,6 +112,7 @@ void evb_flow_add(struct evb_flow *flow, int64_t share)
 void evb_flow_release(struct evb_flow *flow, int64_t share)
 {
     int64_t pending = atomic_fetch_sub(&flow->pending, share) - share;
+    EVB_ASSERT(pending >= 0);
     atomic_store_explicit(&flow->progress_ms, evb_clock_rough_ms(), memory_order_relaxed);
     if (pending < atomic_load(&flow->resume_below))
         evb_flow_resume(flow);

@@ -2,6 +2,7 @@
 #include "local/follow_up.h"
 #include "base/alloc.h"
 #include "base/drop.h"
+#include "base/err_assert.h"
 #include "base/fork.h"
 #include "local/shortage.h"
 #include <limits.h>
@@ -92,8 +93,10 @@ static bool enlist(struct evb_input *input)
 static void stop_waiting(struct evb_input *input)
 {
     struct evb_flow *flow = evb_flow_of(input);
-    atomic_fetch_sub(&flow->all->waiting, 1);
-    if (atomic_fetch_sub(&flow->waiting, 1) == 1 && atomic_load(&flow->ended))
+    int waiting_in_bus = atomic_fetch_sub(&flow->all->waiting, 1) - 1;
+    int waiting = atomic_fetch_sub(&flow->waiting, 1) - 1;
+    EVB_ASSERT(waiting_in_bus >= 0 && waiting >= 0);
+    if (waiting == 0 && atomic_load(&flow->ended))
         input->sub->roomy(input->sub->keeper);
     evb_input_unref(input);
 }
@@ -240,7 +243,8 @@ void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum
         atomic_store(&input->lost, true);
     if (awaited && atomic_fetch_sub(&input->unsafe, 1) == 1)
         post_waiters(input);
-    atomic_fetch_sub(&input->run.pending, share);
+    int64_t pending = atomic_fetch_sub(&input->run.pending, share) - share;
+    EVB_ASSERT(pending >= 0 && atomic_load(&input->unsafe) >= 0);
     evb_flow_release(evb_flow_of(input), share);
     evb_input_unref(input);
 }

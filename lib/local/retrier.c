@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/drop.h"
 #include "base/err.h"
+#include "base/err_assert.h"
 #include "base/fork.h"
 #include "base/json.h"
 #include "base/map.h"
@@ -361,11 +362,13 @@ static void end_backoff(struct attempts *attempts)
     evbus_sub *sub = attempts->retrier->sub;
     struct evb_lane_item *item = attempts->item;
     evbus_event *next = attempts->next;
+    EVB_ASSERT(next != NULL);
     attempts->next = NULL;
     pthread_mutex_lock(&sub->lock);
     if (item) {
         evb_lanes_resume(sub->lanes, item);
     } else {
+        EVB_ASSERT(sub->backlog->is_held && !sub->backlog->retried);
         sub->backlog->retried = next;
         sub->backlog->is_held = false;
     }

@@ -2,6 +2,7 @@
 #include "local/shortage.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/err_assert.h"
 #include "base/map.h"
 #include "base/rand.h"
 #include <limits.h>
@@ -183,6 +184,7 @@ static void store_entry(const struct evb_input *input, struct evb_returning entr
         if (replaces_at_random(old, atomic_load(&flow->returning[any])))
             slot = &flow->returning[any];
     }
+    EVB_ASSERT(entry.shortages <= ALONE_FROM && entry.is_oversized == (entry.shortages == 0));
     entry.name = input->run.name;
     atomic_store(slot, entry);
     atomic_store(&flow->has_returning, true);
@@ -226,6 +228,7 @@ bool evb_shortage_leave(struct evb_input *input)
     bool was_waiting = atomic_exchange(&input->run.wants_solo, false);
     if (was_waiting)
         atomic_fetch_sub(&evb_flow_of(input)->solo_inputs, 1);
+    EVB_ASSERT(atomic_load(&evb_flow_of(input)->solo_inputs) >= 0);
     return was_waiting;
 }
 
