@@ -293,9 +293,10 @@ static void cursor(struct keeper *keeper, FILE *out, char **word)
     if (word[2][0])
         keeper_place(keeper, word[2], word[3]);
     snprintf(keeper->owner, sizeof keeper->owner, "%s", leaves ? "" : word[1]);
-    fputs("*3\r\n:1\r\n", out);
+    fputs("*5\r\n:1\r\n", out);
     put_word(out, "%s", keeper->place);
     put_word(out, "%s", keeper->place_epoch);
+    fputs("$0\r\n\r\n$0\r\n\r\n", out);
 }
 
 /* Words from the second key on: keys, owner, mode, ttl, idle, above, channel, notice, places. */
@@ -311,7 +312,8 @@ static void lease(struct keeper *keeper, FILE *out, char **word, int count)
     if (!mine && ++keeper->fence <= atoll(word[6]))
         keeper->fence = atoll(word[6]) + 1;
     snprintf(keeper->leader, sizeof keeper->leader, "%s", leaves ? "" : word[2]);
-    fprintf(out, "*%d\r\n:%d\r\n:%lld\r\n:0\r\n", 3 + (count - 9) / 2, mine ? 1 : 2, keeper->fence);
+    fprintf(out, "*%d\r\n:%d\r\n:%lld\r\n:0\r\n", 5 + (count - 9) / 2, mine ? 1 : 2, keeper->fence);
+    fputs("$0\r\n\r\n$0\r\n\r\n", out);
     for (int i = 9; i < count; i += 2) {
         if (mine && word[i + 1][0])
             snprintf(keeper->led_place, sizeof keeper->led_place, "%s", word[i + 1]);

@@ -254,9 +254,9 @@ static void continue_backfill(struct evb_group *group, const struct evb_reply *r
 {
     struct evb_group_backfill *backfill = &group->backfill;
     int64_t result = reply->item[BACKFILL]->integer, waited_ms = backfill->wait_ms;
-    int64_t used = reply->count > USED ? reply->item[USED]->integer : 0;
+    int64_t used = reply->item[USED]->integer;
     bool has_more = result == BACKFILL_OUT_OF_BUDGET;
-    if (reply->count > GAP && reply->item[GAP]->length > 0) {
+    if (reply->item[GAP]->length > 0) {
         char *rest;
         int64_t from_ms = strtoll(reply->item[GAP]->text, &rest, 10);
         report_uncopied(group, EVB_LOSS_TRIMMED, evb_loss_words(EVB_LOSS_TRIMMED), from_ms,
@@ -346,14 +346,14 @@ static void add_history(const struct evb_group *group, struct evb_args *args)
 static void stand(struct evb_group *group, const struct evb_reply *reply)
 {
     struct evb_reply *const *item = reply->item;
-    if (reply->count > POLICY && item[POLICY]->length > 0)
+    if (item[POLICY]->length > 0)
         evb_recover_warn_of_eviction(group->all->bus, item[POLICY]->text);
     evb_group_set_paused(group, item[PAUSED]->integer == 1);
     struct evb_position purged = entry_id(item[PURGED]);
     if (!evb_position_is_none(purged)) /* the notice may have been missed */
         evb_group_recall(group, purged);
     check_for_loss(group, item);
-    int64_t uncopied = reply->count > UNCOPIED ? item[UNCOPIED]->integer : 0;
+    int64_t uncopied = item[UNCOPIED]->integer;
     note_load(group, item, uncopied);
     int64_t waiting = item[WAITING]->integer, pending = item[PENDING]->integer;
     bool has_unread = waiting < 0 || waiting + item[IN_FLIGHT]->integer > pending;
@@ -386,7 +386,7 @@ static void on_announced(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
     group->announce.calls--;
-    if (reply && evb_reply_fits(reply, "[::$$$::::::::$|$$::]"))
+    if (reply && evb_reply_fits(reply, "[::$$$::::::::$$$::]"))
         stand(group, reply);
     else if (reply)
         evb_group_error(group, "the group",

@@ -215,25 +215,31 @@ static void refuse(struct evb_durable *durable, const char *why, int64_t again_m
         end_term(durable);
 }
 
+/* The replies of save_checkpoint.lua to the holder, and to any other caller. */
+enum { IS_HELD, PLACE, EPOCH, POLICY, SKIP };
+enum { OWNER = 1, LEFT_MS };
+
 static void hold(struct evb_durable *durable, const struct evb_reply *reply)
 {
-    struct evb_checkpoint saved = {.epoch = reply->item[2]->text};
-    bool placed = evb_position_read(reply->item[1]->text, reply->item[1]->length, &saved.at);
+    struct evb_checkpoint saved = {.epoch = reply->item[EPOCH]->text};
+    bool placed =
+        evb_position_read(reply->item[PLACE]->text, reply->item[PLACE]->length, &saved.at);
     end_expired_term(durable);
     bool paused = durable->progress->state == EVB_PROGRESS_PAUSED;
-    if (reply->count == 4)
-        evb_recover_warn_of_eviction(bus_of(durable), reply->item[3]->text);
+    if (reply->item[POLICY]->length > 0)
+        evb_recover_warn_of_eviction(bus_of(durable), reply->item[POLICY]->text);
     durable->until_ms = durable->sent_ms + lease_ms(durable);
     enter(durable, placed ? EVB_DURABLE_HELD : EVB_DURABLE_GRANTED, NULL);
     evb_timer_within(&durable->timer, lease_ms(durable) / 3);
     if (!placed)
-        evb_replay_note_no_checkpoint(durable->sub, reply->item[1]->text);
+        evb_replay_note_no_checkpoint(durable->sub, reply->item[PLACE]->text);
     evb_progress_resume(durable->progress, placed ? &saved : NULL);
     if (paused || !placed)
         evb_bus_progress(bus_of(durable));
-    if (reply->count == 5)
-        evb_lease_answer_skip(durable->part, durable->key, reply->item[4]->text,
-                              evb_retrier_skip(durable->sub->extra->retrier, reply->item[4]->text));
+    const char *skip = reply->item[SKIP]->text;
+    if (reply->item[SKIP]->length > 0)
+        evb_lease_answer_skip(durable->part, durable->key, skip,
+                              evb_retrier_skip(durable->sub->extra->retrier, skip));
 }
 
 /* Redis will not right now (BUSY, ...): what it granted before lasts as long as it said. */
@@ -279,8 +285,9 @@ static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_durable *durable = user;
     bool error = reply && reply->kind == EVB_REPLY_ERROR;
-    bool is_taken = evb_reply_fits(reply, "[:$$]") && reply->item[0]->integer == 0;
-    const struct evb_durable *twin = is_taken ? find_twin(durable, reply->item[1]->text) : NULL;
+    bool is_held = evb_reply_fits(reply, "[:$$$$]") && reply->item[IS_HELD]->integer == 1;
+    bool is_taken = evb_reply_fits(reply, "[:$$]") && reply->item[IS_HELD]->integer == 0;
+    const struct evb_durable *twin = is_taken ? find_twin(durable, reply->item[OWNER]->text) : NULL;
     char why[200];
     durable->asked--;
     atomic_store(&durable->has_twin, twin != NULL);
@@ -296,7 +303,7 @@ static void on_answer(const struct evb_reply *reply, void *user)
         const char *refusal = error ? reply->text : "malformed reply of the script";
         evb_notice_refusal(bus_of(durable), durable->sub->entry, refusal);
         refuse(durable, refusal, lease_ms(durable));
-    } else if (reply->item[0]->integer == 1) {
+    } else if (is_held) {
         hold(durable, reply);
     } else if (twin) {
         refuse_twin(durable, twin);
@@ -304,8 +311,8 @@ static void on_answer(const struct evb_reply *reply, void *user)
         snprintf(why, sizeof why,
                  "the name is in use by %.64s, whose lease lasts another %.20s ms; "
                  "stay subscribed to take over when it ends",
-                 reply->item[1]->text, reply->item[2]->text);
-        int64_t left_ms = strtoll(reply->item[2]->text, NULL, 10);
+                 reply->item[OWNER]->text, reply->item[LEFT_MS]->text);
+        int64_t left_ms = strtoll(reply->item[LEFT_MS]->text, NULL, 10);
         refuse(durable, why, left_ms < STANDBY_MS ? left_ms + AGAIN_MS : STANDBY_MS);
     }
 }

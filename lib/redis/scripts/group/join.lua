@@ -14,9 +14,9 @@
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
 --        pending, age (figures.lua), 1: the group is paused, the result of continue_backfill(), the time of the
---        last loss or 0, the mark of a purge (purge_mark.lua) or "0-0"}; then in a bus's first call the
---        maxmemory-policy if it lets Redis evict keys, or ""; then the gap of backfill.lua or ""; then during a
---        paced copy its remainder (uncopied.lua) and its retention_used(). A final "" is omitted
+--        last loss or 0, the mark of a purge (purge_mark.lua) or "0-0", the maxmemory-policy if it lets Redis
+--        evict keys and this is the bus's first call or "", the gap of backfill.lua or "", the remainder of a paced
+--        copy (uncopied.lua) or 0, its retention_used() or 0}
 --
 -- A guest puts "?" before a lifetime that is only its default.
 --
@@ -123,9 +123,9 @@ local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
 local newest = last_entry and last_entry[1] or delivered
 if has_loss == '1' or gap or existed and not created.err then redis.call('HSET', registry, lost, whole(now)) end
 local is_paused, lost_at = unpack(redis.call('HMGET', registry, paused, lost))
+local policy = is_first_call and evicting_policy()
 return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
         is_lost(known_entry, delivered, newest) and known_entry or '0-0',
         counts.waiting, counts.in_flight, counts.retrying, counts.pending, counts.age,
         is_paused and 1 or 0, copied, tonumber(lost_at) or 0, purge_mark(all) or '0-0',
-        is_first_call and evicting_policy() or (gap or uncopied) and '' or nil, gap or uncopied and '',
-        uncopied, uncopied and used}
+        policy or '', gap or '', uncopied or 0, uncopied and used or 0}

@@ -6,8 +6,8 @@
 --        highest token that the caller has seen, its channel, what candidates receive when the holder leaves,
 --        {name of a checkpoint, its new value or "" (unchanged)}...
 -- reply  {1 (still the holder) or 2 (the new holder), fencing token, how long ago the previous holder renewed it
---        (ms; 0: unknown), checkpoints (if missing, see witness.lua)...}, and for a new holder the result of
---        eviction.lua, or else the id of an event to skip, if there is one (skip_event.lua);
+--        (ms; 0: unknown), for a new holder the result of eviction.lua or "", the id of an event to skip
+--        (skip_event.lua) or "", checkpoints (if missing, see witness.lua)...};
 --        or {0, the holder or "", its token, ms to wait}
 --
 -- The token outlives the lease, so that it keeps increasing. After a flush, it is rebuilt from the clock and the
@@ -27,6 +27,7 @@ allow_oom(lease)
 local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed', 'skip')
 local holder, left, existed = row[1], tonumber(row[2] or '0') - now, row[3]
 local token, renewed_ago = tonumber(row[3] or '0'), now - tonumber(row[4] or now)
+local OUTCOME, POLICY, SKIP = 1, 4, 5 -- in the reply to a holder
 
 local function next_token() return math.max(token + 1, now, seen_token + 1) end
 
@@ -69,7 +70,7 @@ local function hold_or_release()
   else
     redis.call('HSET', lease, 'owner', me, 'until', whole(now + length), 'fence', whole(token), 'renewed', whole(now))
   end
-  local reply = {continues and 1 or 2, token, continues and 0 or renewed_ago}
+  local reply = {continues and 1 or 2, token, continues and 0 or renewed_ago, '', ''}
   local is_change, oldest = not continues or mode == 'leave', nil
   for i = 8, #ARGV, 2 do
     local field, checkpoint = 'place:' .. ARGV[i], continues and ARGV[i + 1] ~= '' and ARGV[i + 1]
@@ -88,7 +89,7 @@ local function hold_or_release()
     add_to_index(lease, key_ttl)
     local policy = evicting_policy()
     if oldest then add_witness(lease, oldest, key_ttl, policy) end
-    if not continues then reply[#reply + 1] = policy or nil end
+    if not continues then reply[POLICY] = policy or '' end
   end
   return reply
 end
@@ -101,10 +102,10 @@ if mode == 'leave' and holder ~= me and existed then return {0, '', token, 0} en
 if mode == 'look' and holder ~= me then return {0, '', token, length} end
 if mode == 'careful' and (rolled_back or not existed) then return {0, '', token, length} end
 local reply = hold_or_release()
-if row[5] and reply[1] == 1 then
+if row[5] and reply[OUTCOME] == 1 then
   --@include lease/includes/skip_request.lua
   local state, id = read_skip_request(row[5])
-  if state == 'asked' then reply[#reply + 1] = id end
+  if state == 'asked' then reply[SKIP] = id end
 end
 if mode == 'leave' then
   for _, channel in ipairs(redis.call('ZRANGE', candidates, 0, -1)) do redis.pcall(publish, channel, farewell) end

@@ -3,8 +3,8 @@
 -- KEYS   the subscription's hash, the hash of witness.lua
 -- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay" or "leave", lease (ms), how long the key is listed
 --        (ms), the pattern (only control_lease.lua reads it)
--- reply  {1, checkpoint or the result of witness.lua, epoch or ""}, and for a new owner the result of eviction.lua,
---        or else "" and the id of an event to skip, if there is one (skip_event.lua);
+-- reply  {1, checkpoint or the result of witness.lua, epoch or "", for a new owner the result of eviction.lua or "",
+--        the id of an event to skip (skip_event.lua) or ""};
 --        or {0, owner, ms left} if another owner has the lease
 --
 -- The field `length` includes the `until` that it belongs to, because older processes renew without updating it.
@@ -51,9 +51,10 @@ if is_new_owner or ARGV[4] == 'leave' or place ~= '' and not known[4] then
   if place ~= '' then add_witness(key, place, ARGV[6], policy) end
 end
 if place == '' then place = missing_checkpoint(key) end
+local skip = ''
 if known[6] and not is_new_owner then
   --@include lease/includes/skip_request.lua
   local state, id = read_skip_request(known[6])
-  if state == 'asked' then return {1, place, epoch, '', id} end
+  if state == 'asked' then skip = id end
 end
-return {1, place, epoch, is_new_owner and policy or nil}
+return {1, place, epoch, is_new_owner and policy or '', skip}

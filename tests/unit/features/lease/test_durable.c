@@ -448,7 +448,8 @@ START_TEST(ends_before_it_is_held)
     }
     run_for(base, 5);
     expect("");
-    scripted_send(server, SCRIPTED_PUBLISHER, "*3\r\n:1\r\n$0\r\n\r\n$0\r\n\r\n", 20);
+    scripted_send(server, SCRIPTED_PUBLISHER,
+                  "*5\r\n:1\r\n$0\r\n\r\n$0\r\n\r\n$0\r\n\r\n$0\r\n\r\n", 32);
     await_said(left);
     if (!_i)
         await(closed);

@@ -39,12 +39,14 @@ START_TEST(waits_for_the_flushed)
 }
 END_TEST
 
+#define NO_NOTICES "$0\r\n\r\n$0\r\n\r\n" /* no eviction policy, and no event to skip */
+
 static const struct {
     const char *reply, *says;
 } refusals[] = {
     {"-NOPERM this user\r\n", "leader: NOPERM this user"},
     {"*1\r\n:1\r\n", "leader: malformed reply of the script"},
-    {"*3\r\n:1\r\n:5\r\n:0\r\n",
+    {"*5\r\n:1\r\n:5\r\n:0\r\n" NO_NOTICES,
      "leader: malformed reply of the script"}, /* and where is the place? */
     {"+OK\r\n", "leader: malformed reply of the script"},
 };
@@ -297,8 +299,8 @@ static const struct {
     bool leaves;
     const char *turns; /* when the bus closes */
 } closings[] = {
-    {"*4\r\n:1\r\n:1\r\n:0\r\n$0\r\n\r\n", true, "t:ended "},
-    {"*4\r\n:2\r\n:5\r\n:0\r\n$0\r\n\r\n", true, "t:gaining t:ended "},
+    {"*6\r\n:1\r\n:1\r\n:0\r\n" NO_NOTICES "$0\r\n\r\n", true, "t:ended "},
+    {"*6\r\n:2\r\n:5\r\n:0\r\n" NO_NOTICES "$0\r\n\r\n", true, "t:gaining t:ended "},
     {OTHER("7"), false, "t:ended "}, /* there is nothing to give back */
     {"-BUSY a script\r\n", true, "t:ended "},
     {"-NOPERM this user\r\n", true, "t:refused t:ended "},
@@ -365,7 +367,7 @@ START_TEST(ends_before_it_is_known)
         ck_assert(run_until(base, is_closing, lease_now(), suite_patience(10000)));
     }
     ck_assert_str_eq(story, "");
-    send_answer(_i < 2 ? "*4\r\n:2\r\n:5\r\n:0\r\n$0\r\n\r\n" : OTHER("7"));
+    send_answer(_i < 2 ? "*6\r\n:2\r\n:5\r\n:0\r\n" NO_NOTICES "$0\r\n\r\n" : OTHER("7"));
     if (_i % 2 == 0)
         await_told("closed:0 ");
     if (_i < 2)
@@ -388,7 +390,7 @@ START_TEST(one_joins)
     turn();
     watch_turns();
     keeper_lease(keeper, evbus_node(bus), 5, "");
-    send_answer("*4\r\n:2\r\n:5\r\n:0\r\n$0\r\n\r\n");
+    send_answer("*6\r\n:2\r\n:5\r\n:0\r\n" NO_NOTICES "$0\r\n\r\n");
     await_said(" u ");
     ck_assert_int_eq(keeper_count(keeper, KEEPER_LEASE), 2);
     await_told("u:gained evbus.poll ");
@@ -414,7 +416,7 @@ START_TEST(one_ends)
     count = keeper_count(keeper, KEEPER_LEASE);
     turn();
     ck_assert_uint_eq(lease_now()->member_count, 2);
-    send_answer("*5\r\n:1\r\n:1\r\n:0\r\n$0\r\n\r\n$0\r\n\r\n");
+    send_answer("*7\r\n:1\r\n:1\r\n:0\r\n" NO_NOTICES "$0\r\n\r\n$0\r\n\r\n");
     await_asked(count + 1);
     const char *place = strstr(last(), " u ");
     ck_assert_msg(place && strstr(place, " 1.5"), "%s", last());

@@ -240,7 +240,7 @@ END_TEST
 START_TEST(place_of_the_future)
 {
     char holder[40], length[40];
-    ck_assert_str_eq(CURSOR("a", "30000"), "{1  }");
+    ck_assert_str_eq(CURSOR("a", "30000"), "{1    }");
     snprintf(holder, sizeof holder, "%s", ask("HGET place %s", "until"));
     snprintf(length, sizeof length, "30000 %lld", atoll(holder) + HOUR_MS);
     server_command(server, "HSET place until %s length %s", length + 6, length);
@@ -286,14 +286,14 @@ static const struct {
     size_t places;
     bool good;
 } answers[] = {
-    {":1 :7 :0", 0, true},      {":2 :7 :5 1-1", 1, true},    {":0 a :7 :50", 0, true},
-    {":0 a :7 :50", 3, true},   {":1 :7 :0", 1, false},       {":1 :7 :0 1-1 a b", 1, false},
-    {":1 :0 :0", 0, false},     {":1 :-7 :0", 0, false},      {":3 :7 :0", 0, false},
-    {":-1 :7 :0", 0, false},    {"1 :7 :0", 0, false},        {":1 7 :0", 0, false},
-    {":1 :7 0", 0, false},      {":1 :7 :0 :1", 1, false},    {":0 a :7", 0, false},
-    {":0 :1 :7 :50", 0, false}, {":0 a 7 :50", 0, false},     {":0 a :7 50", 0, false},
-    {":0 a :7 :-1", 0, false},  {":0 a :7 :50 x", 0, false},  {":1", 0, false},
-    {":0 a", 0, false},         {":1 :7 :0 1-1 id", 1, true},
+    {":1 :7 :0 p s", 0, true},   {":2 :7 :5 p s 1-1", 1, true}, {":0 a :7 :50", 0, true},
+    {":0 a :7 :50", 3, true},    {":1 :7 :0 p s", 1, false},    {":1 :7 :0 p s 1-1 a b", 1, false},
+    {":1 :0 :0 p s", 0, false},  {":1 :-7 :0 p s", 0, false},   {":3 :7 :0 p s", 0, false},
+    {":-1 :7 :0 p s", 0, false}, {"1 :7 :0 p s", 0, false},     {":1 7 :0 p s", 0, false},
+    {":1 :7 0 p s", 0, false},   {":1 :7 :0 p s :1", 1, false}, {":0 a :7", 0, false},
+    {":0 :1 :7 :50", 0, false},  {":0 a 7 :50", 0, false},      {":0 a :7 50", 0, false},
+    {":0 a :7 :-1", 0, false},   {":0 a :7 :50 x", 0, false},   {":1", 0, false},
+    {":0 a", 0, false},          {":1 :7 :0 1-1", 1, false},
 };
 
 START_TEST(reads)

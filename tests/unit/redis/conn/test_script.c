@@ -543,10 +543,10 @@ static void expect_begin(const char *reply, const char *begin)
 
 START_TEST(names_have_one_holder)
 {
-    ck_assert_str_eq(CURSOR("one", "1-1", "stay"), "{1 1-1 E}");
+    ck_assert_str_eq(CURSOR("one", "1-1", "stay"), "{1 1-1 E  }");
     expect_begin(CURSOR("two", "2-2", "stay"), "{0 one ");
-    ck_assert_str_eq(CURSOR("one", "3-3", "leave"), "{1 3-3 E}");
-    ck_assert_str_eq(CURSOR("two", "", "stay"), "{1 3-3 E}");
+    ck_assert_str_eq(CURSOR("one", "3-3", "leave"), "{1 3-3 E  }");
+    ck_assert_str_eq(CURSOR("two", "", "stay"), "{1 3-3 E  }");
     expect_begin(LEADER("one", "take", ""), "{2 ");
     expect_begin(LEADER("two", "take", ""), "{0 one ");
     expect_begin(LEADER("one", "leave", "1-1"), "{1 ");
@@ -578,7 +578,7 @@ END_TEST
 #define MEMBER(name, ttl_ms)                                                                       \
     run(EVB_SCRIPT_MEMBER, "3", "g", "g:" name ":a", "bell", "a", name, ttl_ms, "control",         \
         "90000", "me", "0-0", "", NULL)
-#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0 0-0}"
+#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0 0-0   0 0}"
 #define WITH_GROUPS "7", "s", "t", "m", "l", "g", STREAM, "g:audit:a"
 #define TAGGED(...)                                                                                \
     run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", "1", "0", "60000", "100", "1000000", __VA_ARGS__, NULL)
