@@ -75,9 +75,9 @@ static bool begin_limited(struct evb_call *call)
 static void end_limited(struct evb_call *call, const struct evb_result *result)
 {
     struct evb_limit *limit = call->sub->limit;
-    if (call->is_poll || call->is_expired || call->is_skipped)
+    if (call->is_poll || call->is_expired)
         return;
-    if (result->answer == EVB_ANSWER_NOT_CALLED)
+    if (result->answer == EVB_ANSWER_NOT_CALLED || call->is_skipped)
         atomic_fetch_sub(&limit->begun, 1);
     else if (atomic_fetch_add(&limit->done, 1) + 1 == limit->most)
         evb_sub_end(call->sub);

@@ -635,6 +635,21 @@ START_TEST(operator_skips_only_a_failing_event)
 }
 END_TEST
 
+START_TEST(skipped_event_does_not_count_towards_the_limit)
+{
+    struct process process;
+    begin();
+    work = fail_at_number;
+    hold_event_3(&process, &(struct kind){.options = "durable=p limit=20"});
+    ck_assert_int_eq(skip(process.bus, "p", "3"), 1);
+    publish(21, 25, "a");
+    expect_count(&written, 20, SOON);
+    stop(&process);
+    ck_assert_int_eq(written, 20);
+    end();
+}
+END_TEST
+
 START_TEST(operator_skips_in_a_cluster)
 {
     struct cluster cluster;
@@ -757,6 +772,7 @@ int main(int argc, char **argv)
     add(suite, "free", bus_can_be_freed_during_a_backoff, KINDS);
     add(suite, "unstored", unstored_event_gets_a_last_attempt_at_close, KINDS);
     add(suite, "operator", operator_skips_only_a_failing_event, KINDS);
+    add(suite, "operator_limit", skipped_event_does_not_count_towards_the_limit, 1);
     add(suite, "operator_cluster", operator_skips_in_a_cluster, 2);
     add(suite, "operator_running", skip_is_not_confirmed_during_an_attempt, 1);
     add(suite, "operator_tool", tool_finds_and_skips_a_held_event_on_a_full_redis, 1);
