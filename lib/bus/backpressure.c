@@ -165,7 +165,7 @@ static void note_waiting(struct evbus *bus, const evbus_event *event,
     struct evb_flow *flow = evb_flow_of(input);
     evb_shortage_note_lack(input);
     if (obstacle->needs_worker && evb_flow_is_limited(flow))
-        evb_flow_keep_turn(flow);
+        evb_flow_regain_turn(flow);
     evb_input_unref(input);
 }
 

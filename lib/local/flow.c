@@ -59,8 +59,16 @@ void evb_flow_begin_turn(struct evb_flow *flow, int64_t work_ms)
 
 void evb_flow_keep_turn(struct evb_flow *flow)
 {
-    if (atomic_load(&flow->turn_ms) < evb_clock_mono_ms() + EVB_FLOW_PATIENCE_MS)
+    if (atomic_load(&flow->turn_ms) < evb_clock_mono_ms() + evb_flow_turn_length_ms(flow))
         evb_flow_begin_turn(flow, 0);
+}
+
+void evb_flow_regain_turn(struct evb_flow *flow)
+{
+    evb_flow_keep_turn(flow);
+    int others = atomic_load(&flow->calls) - 1;
+    if (others >= 0 && atomic_load(&flow->ignored) > others)
+        atomic_store(&flow->ignored, others);
 }
 
 void evb_flow_count_calls(struct evb_flow *flow, int change)

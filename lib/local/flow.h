@@ -160,7 +160,9 @@ void evb_flow_resume(struct evb_flow *flow);
 int64_t evb_flow_turn_length_ms(const struct evb_flow *flow);
 /* `work_ms`: how long the call is known to take, or 0. */
 void evb_flow_begin_turn(struct evb_flow *flow, int64_t work_ms);
-void evb_flow_keep_turn(struct evb_flow *flow); /* begins another if this one is about to end */
+void evb_flow_keep_turn(struct evb_flow *flow); /* extends it to a whole turn from now */
+/* The same for a running call, which counts towards the limit again if its turn had ended. */
+void evb_flow_regain_turn(struct evb_flow *flow);
 void evb_flow_count_calls(struct evb_flow *flow, int change); /* 1: one begins; -1: it ends */
 /* Whether a call may start beside `running` others. If not, check again when one of those ends or
  * `job` runs. */

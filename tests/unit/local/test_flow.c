@@ -442,6 +442,19 @@ START_TEST(silent_call_holds_up_others_for_30_seconds_at_most)
 }
 END_TEST
 
+START_TEST(waiting_call_counts_again_after_its_turn_has_ended)
+{
+    world.sub->lanes->width = 2;
+    refuse_after(0);
+    start_next();
+    world.tick += TURN_TICKS_MOST;
+    run_loop();
+    ck_assert(evb_flow_admits(world.flow, 1));
+    evb_flow_regain_turn(world.flow);
+    ck_assert(!evb_flow_admits(world.flow, 1));
+}
+END_TEST
+
 START_TEST(limit_doubles_while_the_output_fits)
 {
     static const int limits[] = {1, 2, 4, 4};
@@ -471,6 +484,7 @@ int main(void)
     tcase_add_test(runs, inputs_that_never_return_give_up_their_entries);
     tcase_add_test(runs, recent_oversized_inputs_are_remembered_after_many_others);
     tcase_add_loop_test(runs, silent_call_holds_up_others_for_30_seconds_at_most, 0, 4);
+    tcase_add_test(runs, waiting_call_counts_again_after_its_turn_has_ended);
     tcase_add_test(runs, limit_doubles_while_the_output_fits);
     return unit_run(suite);
 }
