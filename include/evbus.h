@@ -201,7 +201,8 @@ evbus *evbus_default(void);
 /* Graceful shutdown: waits until all events are sent and handled, and disconnects. Meanwhile
  * handlers, and threads that process an event from a queue, can still publish and reply; other
  * callers get EVBUS_ECLOSED. Dropped events are logged, but only evbus_flush() fails for them.
- * EVBUS_ETIMEDOUT: closing continues; call again, or evbus_free(). */
+ * EVBUS_ETIMEDOUT: closing continues; call again, or evbus_free(). Prefer one call with the whole
+ * timeout: after several short ones, the next process repeats more events. */
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
 /* Closes the bus immediately if it is not closed. Unsent events are dropped and logged, to standard
