@@ -2,6 +2,7 @@
 #include "bus/watchdog.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "local/explicit.h"
 #include "local/queue.h"
 #include <stdio.h>
 
@@ -126,6 +127,8 @@ bool evb_watchdog_check(evbus_sub *sub, char why[EVB_REASON_TEXT])
         return false;
     struct sample sample = take_sample(sub);
     int64_t limit_ms = sub->extra->timeout_ms ? sub->extra->timeout_ms : EVB_WORKERS_HUNG_MS;
+    if (sub->extra->explicit && sub->extra->explicit->stall_ms)
+        limit_ms = sub->extra->explicit->stall_ms;
     bool is_busy = has_work(sub, &sample);
     struct evb_watch unsaved = {0};
 

@@ -957,6 +957,18 @@ int evbus_queue_fd_dup(evbus_queue *queue)
     return copy >= 0 ? copy : evb_fail_errno("fcntl");
 }
 
+/* With ack=explicit, a subscription counts until nothing is in flight. Lock held. */
+static int count_subs(const evbus_queue *queue)
+{
+    int count = 0;
+    EVB_LIST_EACH(&queue->members, node)
+        count++;
+    for (int i = 0; i < queue->sub_count; i++)
+        count +=
+            !queue->subs[i]->extra->explicit && atomic_load(&queue->subs[i]->state) == EVB_SUB_LIVE;
+    return count;
+}
+
 int64_t evbus_queue_stat(const evbus_queue *queue, const char *name)
 {
     if (!queue || !name) {
@@ -972,6 +984,8 @@ int64_t evbus_queue_stat(const evbus_queue *queue, const char *name)
                     : !strcmp(name, "dropped") ? queue->fifo.dropped
                     : !strcmp(name, "slow")    ? evb_slow_is(queue->slow)
                                                : -1;
+    if (!strcmp(name, "subscriptions"))
+        value = count_subs(queue);
     pthread_mutex_unlock(lock);
     if (value < 0)
         evb_fail(EVBUS_EINVAL, "evbus_queue_stat: a queue has no statistic called %.100s", name);

@@ -12,6 +12,7 @@ struct question { /* one call and its answer */
     evbus_queue *queue; /* ref until the answer is queued */
     struct evbus *bus;  /* ref if `unread` is set */
     atomic_int *unread; /* counts the answer until it is released; may be NULL */
+    bool is_final;      /* it reports the end of a subscription */
 
     /* fixed after the answer */
     int error;
@@ -184,6 +185,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     if (!question)
         return evbus_last_code();
     evb_queue_unref(question->queue);
+    question->is_final = true;
     sub->extra->explicit->last = &question->answered;
     return 0;
 }
@@ -347,6 +349,8 @@ const char *evbus_answer_text(const evbus_event *event)
     const struct question *question = read_answer(event, __func__);
     if (!question)
         return NULL;
+    if (question->is_final)
+        return "ended";
     if (question->text)
         return question->text;
     return question->error != 0 ? evbus_strerror(question->error) : "";
