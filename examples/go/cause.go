@@ -33,8 +33,8 @@ func (e *Event) keepsCauseID() bool {
 		e.ID == e.received.id && e.Correlation == e.received.correlation
 }
 
-// passOn sets the ids in raw, the library's form of event, unless that is in another flow or is the handled event
-// itself. The ids of SetCause take precedence. As in C, an attribute that does not fit is left out. ids may be nil.
+// passOn sets the ids in raw, the library's form of event, unless that is in another flow. The ids of SetCause
+// take precedence. As in C, an attribute that does not fit is left out. ids may be nil.
 func (ids *causeIDs) passOn(event *Event, raw *C.evbus_event) {
 	if event.cause.ids != nil {
 		ids = event.cause.ids
@@ -42,14 +42,18 @@ func (ids *causeIDs) passOn(event *Event, raw *C.evbus_event) {
 	if ids == nil || event.keepsCauseID() {
 		return
 	}
-	if event.Correlation != "" {
-		if event.Correlation == ids.correlation && (event.ID != ids.id || ids == event.cause.ids) {
-			C.evbus_event_set_cause_id(raw, text(ids.id))
-		}
+	isNamed := ids == event.cause.ids
+	if event.Correlation == "" {
+		C.evbus_event_set_correlation(raw, text(ids.correlation))
+	} else if event.Correlation != ids.correlation {
 		return
 	}
-	C.evbus_event_set_correlation(raw, text(ids.correlation))
-	C.evbus_event_set_cause_id(raw, text(ids.id))
+	if isForwarded := event.Correlation != "" && event.ID == ids.id && !isNamed; !isForwarded {
+		C.evbus_event_set_cause_id(raw, text(ids.id))
+	}
+	if isNamed && event.Correlation != "" { // SetCause has copied the trace, and the program may have removed it
+		return
+	}
 	for i, name := range traceAttrs {
 		if ids.trace[i] != "" && event.Attrs[traceAttrs[0]] == "" {
 			C.evbus_event_set_attr(raw, text(name), text(ids.trace[i]))

@@ -25,6 +25,12 @@ function toParts(event, second, options = {}) {
   );
   const fields = { id, version, source: source || undefined, correlation, time, ttl, attributes };
   const given = Object.fromEntries(givenEntries(second));
+  if (given.cause) {
+    // A new cause replaces the flow in which the event was received.
+    const { traceparent, tracestate } = given.cause.attributes;
+    fields.correlation = given.cause.correlation;
+    for (const [name] of givenEntries({ traceparent, tracestate })) delete attributes[name];
+  }
   const keepsCause = event.causeId && !['id', 'correlation', 'cause'].some((name) => name in given);
   return [
     type,

@@ -84,10 +84,11 @@ function causeIds({ type, id, correlation, attributes: { traceparent, tracestate
 function inherit(event, fields, { id, correlation, ...trace }) {
   const isOwn = fields.cause !== undefined || fields.correlation !== undefined;
   const isForwarded = fields.cause === undefined && isOwn && fields.id === id;
-  if ((fields.correlation ?? correlation) !== correlation || isForwarded) return;
+  if ((fields.correlation ?? correlation) !== correlation) return;
   if (!isOwn) C.evbus_event_set_correlation(event, correlation);
-  if (typeof id === 'string') C.evbus_event_set_cause_id(event, id);
-  if (isOwn || fields.attributes?.traceparent !== undefined) return;
+  if (typeof id === 'string' && !isForwarded) C.evbus_event_set_cause_id(event, id);
+  const hasCause = fields.cause !== undefined || RECORDED_CAUSE in fields;
+  if (hasCause || fields.attributes?.traceparent !== undefined) return;
   for (const [name, value] of givenEntries(trace))
     C.evbus_event_set_attr_json(event, name, JSON.stringify(value));
 }
@@ -105,8 +106,9 @@ function sendEvent(type, data, fields, send, ids) {
   const event = check(C.evbus_event_new(text('the type', type)));
   try {
     if (data !== undefined) check(setData(event, data));
+    if (fields.cause !== undefined) setters.cause(event, fields.cause); // first: other options override it
     for (const [name, value] of Object.entries(fields)) {
-      if (value === undefined) continue;
+      if (value === undefined || name === 'cause') continue;
       if (!Object.hasOwn(setters, name)) throw new TypeError(`there is no option "${name}"`);
       check(setters[name](event, value));
     }

@@ -29,21 +29,17 @@ bool evb_event_is_cause(const evbus_event *event)
     return event && atomic_load_explicit(&event->frozen, memory_order_relaxed);
 }
 
-/* A cause is in the same flow, and an event that is forwarded with its id is not its own effect. */
-static bool lacks_cause(const evbus_event *event, struct evb_text correlation, const char *cause_id)
-{
-    return !event->has_cause && strcmp(event->correlation.ptr, correlation.ptr) == 0 &&
-           !(event->id.ptr && strcmp(event->id.ptr, cause_id) == 0);
-}
-
 int evb_event_inherit(evbus_event *event, const evbus_event *cause)
 {
     struct evb_text correlation = evb_event_correlation(cause);
     const char *id = cause->type.ptr ? evb_event_id(cause).ptr : evb_event_cause_id(cause);
-    if (event->correlation.ptr)
-        return lacks_cause(event, correlation, id) ? evb_event_set_flow(event, correlation, id) : 0;
+    const char *own = event->correlation.ptr;
+    if (own && (event->has_cause || strcmp(own, correlation.ptr) != 0))
+        return 0;
     if (!evbus_event_attr(event, trace[0]) && copy_trace(event, cause) == EVBUS_ENOMEM)
         return EVBUS_ENOMEM;
+    if (own && event->id.ptr && strcmp(event->id.ptr, id) == 0)
+        return 0; /* an event that is forwarded with its id is not its own effect */
     return evb_event_set_flow(event, correlation, id);
 }
 

@@ -237,7 +237,7 @@ START_TEST(event_of_the_same_flow_records_its_cause)
     evbus_event *input = take(inputs), *first = evbus_event_new("out"), *event;
     ck_assert_int_eq(evbus_event_set_correlation(first, "flow"), 0);
     publish(evbus_event_ref(first));
-    expect_cause(_i ? "in-flow" : NULL);
+    expect_output("flow", _i ? TRACE : NULL);
     ck_assert_int_eq(evbus_event_set_cause(event = evbus_event_new("out"), first), 0);
     publish(event);
     expect_cause(_i ? evbus_event_id(first) : NULL);

@@ -17,6 +17,20 @@ test('an envelope that is built from a cause has its id', () => {
   assert.deepEqual([causeId, correlation], ['named', 'flow']);
 });
 
+test('a cause replaces the ids of a received event, but not those in the options', () => {
+  const cause = { correlation: 'cause', attributes: { traceparent: 'cause' } };
+  const own = { correlation: 'own', attributes: { traceparent: 'own' } };
+  const received = fromEnvelope(toEnvelope('a', 1, { attributes: { traceparent: 'received' } }));
+  for (const [options, expected] of [
+    [{ cause }, 'cause'],
+    [{ cause, ...own }, 'own'],
+    [{ ...own, cause }, 'own'],
+  ]) {
+    const { correlation, attributes } = fromEnvelope(toEnvelope(received, options));
+    assert.deepEqual([correlation, attributes.traceparent], [expected, expected]);
+  }
+});
+
 test('every call inherits unless it has its own ids', async () => {
   const bus = new Bus({ 'correlation.inherit': true });
   /** @type {string[]} */
