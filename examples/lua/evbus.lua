@@ -33,6 +33,7 @@ evbus_sub *evbus_queue_subscribe(evbus_queue *queue, const char *pattern, const 
                                  int64_t tag);
 int evbus_queue_next(evbus_queue *queue, int timeout_ms, evbus_event **event, int64_t *tag);
 int evbus_queue_fd(evbus_queue *queue);
+int evbus_queue_fd_dup(evbus_queue *queue);
 void evbus_queue_free(evbus_queue *queue);
 evbus_event *evbus_event_new(const char *type);
 evbus_event *evbus_event_ref(evbus_event *event);
@@ -90,6 +91,7 @@ char *evbus_stats_json(const evbus *bus);
 char *evbus_health_json(const evbus *bus);
 char *evbus_metrics_text(const evbus *bus);
 ]])
+ffi.cdef("int close(int fd); int shutdown(int fd, int how);")
 
 -- The loader of macOS does not search /usr/local/lib, where `make install` puts the library.
 local installed = ffi.os == "OSX" and "/usr/local/lib/libevbus.0.dylib" or "libevbus.so.0"
@@ -110,7 +112,7 @@ local FOLLOW_UP, in_job = 16, setmetatable({}, { __mode = "k" })
 local handled_inputs, taken_inputs = setmetatable({}, { __mode = "kv" }), setmetatable({}, { __mode = "kv" })
 
 -- The same for the events of any subscription, which are causes with the setting correlation.inherit. The values of
--- taken_causes are the subscriptions' `latest`.
+-- taken_causes are subscriptions.
 local handled_causes, taken_causes = setmetatable({}, { __mode = "kv" }), setmetatable({}, { __mode = "kv" })
 
 local function this_coroutine()
@@ -271,6 +273,22 @@ end
 
 -- ---- events ----
 
+-- The garbage collector does not see the events' data, which the library holds. It therefore gets extra work for each
+-- STEP_BYTES of data: a quarter of what Lua strings would cause, because these steps have no pause between cycles.
+local STEP_BYTES, unseen_bytes, data_length = 4 * 2 ^ 20, 0, ffi.new("size_t[1]")
+
+local function count_memory(raw)
+    if lib.evbus_event_data(raw, data_length) ~= nil then
+        unseen_bytes = unseen_bytes + tonumber(data_length[0])
+    end
+    if unseen_bytes >= STEP_BYTES then
+        if select(2, pcall(collectgarbage, "isrunning")) then -- a step would restart it; LuaJIT 2.0 cannot say
+            collectgarbage("step", unseen_bytes / 1024 / 4)
+        end
+        unseen_bytes = 0
+    end
+end
+
 local setters = {
     id = lib.evbus_event_set_id,
     source = lib.evbus_event_set_source,
@@ -291,8 +309,8 @@ end
 -- The event that this coroutine is handling, or nil.
 local function current_cause()
     local caller = this_coroutine()
-    local taken = taken_causes[caller]
-    return handled_causes[caller] or taken and taken[1]
+    local subscription = taken_causes[caller]
+    return handled_causes[caller] or subscription and subscription.latest[caller]
 end
 
 -- The library takes the cause from the first call, and the input from the last unfinished one. Without the first, it
@@ -313,6 +331,9 @@ local function new_event(event_type, data, options, input)
     end
     ffi.gc(raw, lib.evbus_event_unref)
     local result, sum = set_data(raw, data, options), 0
+    if result == 0 and options.cause then -- first, so that the other options override its ids
+        result = lib.evbus_event_set_cause(raw, options.cause.raw)
+    end
     for key, value in pairs(options) do
         if result < 0 then
             return failed()
@@ -323,7 +344,6 @@ local function new_event(event_type, data, options, input)
         elseif key == "delay" then
             result = lib.evbus_event_set_delay(raw, milliseconds(value))
         elseif key == "cause" then
-            result = lib.evbus_event_set_cause(raw, value.raw)
             sum = sum + (value.is_job and FOLLOW_UP or 0)
         elseif key == "attrs" then
             for name, attr in pairs(given(value)) do
@@ -338,10 +358,12 @@ local function new_event(event_type, data, options, input)
     if result < 0 or set_inputs(raw, input, options.cause) < 0 then
         return failed()
     end
+    count_memory(raw)
     return raw, sum
 end
 
--- In some versions of LuaJIT 2.1, a compiled pairs() loop can skip keys, and an event would silently lose options.
+-- A compiled pairs() loop can skip keys, and an event would silently lose options. This is a fault of LuaJIT 2.1, fixed
+-- by its commit dad04f17 ("Fix trace join to BC_JLOOP originating from BC_ITERN"), which Debian 12 lacks.
 for _, iterates in ipairs({ given, mark_numbers, options_of, new_event }) do
     jit.off(iterates)
 end
@@ -402,6 +424,7 @@ function Event.__index(event, name)
 end
 
 local function received(bus, raw, is_job)
+    count_memory(raw)
     return setmetatable({ bus = bus, raw = ffi.gc(raw, lib.evbus_event_unref), is_job = is_job }, Event)
 end
 
@@ -456,13 +479,22 @@ local function release(free, raw)
     end
 end
 
-local function next_event(queue, timeout)
+local function poll_queue(source, poll, timeout)
+    return (poll(lib.evbus_queue_fd(source.queue), timeout))
+end
+
+-- Takes an event from source.queue. wait() calls poll(); if it also returns an error, the queue may be gone.
+local function next_event(source, wait, timeout)
     local event, poll = ffi.new("evbus_event *[1]"), evbus.poll
-    local n = lib.evbus_queue_next(queue, poll and 0 or milliseconds(timeout, -1), event, nil)
+    local n = lib.evbus_queue_next(source.queue, poll and 0 or milliseconds(timeout, -1), event, nil)
     local in_time = poll and timeout ~= 0
     while n == 0 and in_time do
-        in_time = poll(lib.evbus_queue_fd(queue), timeout)
-        n = lib.evbus_queue_next(queue, 0, event, nil)
+        local message, code
+        in_time, message, code = wait(source, poll, timeout)
+        if message then
+            return nil, message, code
+        end
+        n = lib.evbus_queue_next(source.queue, 0, event, nil)
     end
     if n == 0 then
         return nil, "nothing came in time", "ETIMEDOUT"
@@ -484,7 +516,7 @@ local function ask(bus, start, ...)
         return failed()
     end
     local answer
-    answer, message, code = next_event(queue)
+    answer, message, code = next_event({ queue = queue }, poll_queue)
     release(lib.evbus_queue_free, queue)
     if not answer then
         return nil, message, code
@@ -549,7 +581,7 @@ end
 
 --- Publishes an event. The data is encoded as JSON, unless options have json=true (a string that is JSON already) or
 -- bytes=true. Other options: id, source, version, correlation, cause (an event), attrs (a table), ttl, delay, and the
--- flags.
+-- flags. Options take precedence over the correlation id and trace attributes of the cause.
 function Bus:publish(event_type, data, options)
     local caller = this_coroutine()
     local event, sum, code = new_event(event_type, data, options, handled_inputs[caller] or taken_inputs[caller])
@@ -659,8 +691,55 @@ function Bus:subscribe(pattern, options, handler)
         is_observer = text(pattern):find("[*>]") or text(pattern):find("^glob:"), has_claim = options.claim,
         has_inputs = options.group or options.claim or options.durable or options.leader,
         retries_in_place = retries_in_place, leaving_fails = options.group or tonumber(options.retries) ~= 0,
-        latest = setmetatable({}, { __mode = "v" }), -- holds the event of the last next(), until the following one
+        -- By coroutine, the event of its last next(). `unfinished` keeps it from being collected, unless it is a job.
+        latest = setmetatable({}, { __mode = "kv" }), unfinished = setmetatable({}, { __mode = "k" }),
+        loops = {}, -- those that have yet to complete an event
+        waiters = 0, -- the coroutines that are in evbus.poll
     }, Subscription)
+end
+
+local function close_descriptor(descriptor)
+    ffi.C.close(descriptor[0])
+end
+
+-- The descriptor outlives the queue while coroutines wait for it. It is then readable, which wakes them.
+local function release_descriptor(subscription)
+    if not subscription.queue and subscription.waiters == 0 then
+        release(close_descriptor, subscription.descriptor)
+        subscription.descriptor = nil
+    end
+end
+
+local SHUT_RD = 0
+
+-- Only one coroutine learns of the end from the queue, so it wakes the others. Returns the results of next().
+local function mark_ended(subscription, message)
+    subscription.ended = true
+    if subscription.waiters > 0 then
+        ffi.C.shutdown(subscription:fd(), SHUT_RD)
+    end
+    return nil, message or "the subscription has ended", "ECLOSED"
+end
+
+local function poll_subscription(subscription, poll, timeout)
+    local fd = subscription:fd()
+    if fd < 0 then
+        return failed()
+    end
+    subscription.waiters = subscription.waiters + 1
+    local in_time = poll(fd, timeout)
+    subscription.waiters = subscription.waiters - 1
+    release_descriptor(subscription)
+    if subscription.ended then
+        return nil, "the subscription has ended", "ECLOSED"
+    end
+    return in_time
+end
+
+-- Whether it is the error that the luajit program raises for Ctrl-C. A handler may have added a traceback.
+local function is_interrupt(reason)
+    local line = reason:match("[^\n]*")
+    return line == "interrupted!" or line:find(":%d+: interrupted!$") ~= nil
 end
 
 local function handle(subscription, event)
@@ -676,6 +755,10 @@ local function handle(subscription, event)
         return
     end
     reason = tostring(reason)
+    if is_interrupt(reason) then
+        lib.evbus_event_return(event.raw)
+        error(reason, 0)
+    end
     io.stderr:write(("evbus: the handler of %s %s failed: %s\n"):format(event.type, event.id, reason))
     local is_request = lib.evbus_event_deadline_ms(event.raw) > 0
     if is_request and not subscription.is_observer and lib.evbus_event_is_last_attempt(event.raw) == 1 then
@@ -689,17 +772,19 @@ end
 
 --- Calls the handler for one event after another. Returns true when the subscription or the bus has ended, and fails
 -- with ETIMEDOUT if no event comes in time (nil: no limit). An error in the handler goes to standard error, fails the
--- event and may refuse a request: see evbus_languages(7).
+-- event and may refuse a request: see evbus_languages(7). The error of Ctrl-C is raised again instead, and the event
+-- is redelivered without using an attempt.
 function Subscription:run(timeout)
     assert(self.handler, "run() needs a handler: pass one to subscribe()")
-    while self.queue and not self.ended do
-        local raw, message, code = next_event(self.queue, timeout)
+    while not self.ended do
+        local raw, message, code = next_event(self, poll_subscription, timeout)
         if not raw and code ~= "ECLOSED" then
             return nil, message, code
         end
         local event = raw and received(self.bus, raw, self.in_group)
-        self.ended = not event or event.type == "evbus.answer"
-        if not self.ended then
+        if not event or event.type == "evbus.answer" then
+            mark_ended(self)
+        else
             handle(self, event)
         end
     end
@@ -718,65 +803,110 @@ function Subscription:stat(name)
 end
 
 --- Returns the next event, if one comes in time (nil: no limit). With group or retries, it needs event:ack().
--- After the last event that the option limit allows, it fails with ECLOSED.
+-- After close(), or the last event that the option limit allows, it fails with ECLOSED.
 function Subscription:next(timeout)
-    local ended = self.remaining <= 0
-    self.unfinished, self.latest[1] = nil, nil
-    local event, message, code = next_event(self.queue, ended and 0 or timeout) -- completes a durable event
-    if ended and code == "ETIMEDOUT" then
-        return nil, "the subscription has reached its limit", "ECLOSED"
+    local caller, is_spent = this_coroutine(), self.remaining <= 0
+    self.unfinished[caller], self.latest[caller] = nil, nil
+    if self.ended then
+        return nil, "the subscription has ended", "ECLOSED"
+    end
+    -- This also completes the previous event of a durable subscription.
+    local event, message, code = next_event(self, poll_subscription, is_spent and 0 or timeout)
+    if is_spent and code == "ETIMEDOUT" then
+        return mark_ended(self, "the subscription has reached its limit")
     elseif not event then
         return nil, message, code
     end
     self.remaining = self.remaining - 1
     event = received(self.bus, event, self.in_group)
     if self.retries_in_place and event.type == "evbus.answer" then
-        self.remaining = 0
-        return nil, "the subscription has ended", "ECLOSED"
+        return mark_ended(self)
     elseif self.has_inputs then
-        taken_inputs[this_coroutine()] = event
+        taken_inputs[caller] = event
     end
-    self.unfinished = not self.in_group and event -- it is being handled until the next call, even if it is forgotten
-    self.latest[1], taken_causes[this_coroutine()] = event, self.latest
+    self.unfinished[caller] = not self.in_group and event or nil
+    self.latest[caller], taken_causes[caller] = event, self
     return event
 end
 
--- Completes the event at which a loop was left.
-local function leave(subscription)
-    local event = subscription.taken
-    if event and subscription.leaving_fails then
-        event:nack()
-    elseif event then
-        lib.evbus_event_return(event.raw)
+-- Whether another coroutine is still inside the loop. Lua does not report a `break`, but it ends the scope of the
+-- loop's hidden variable, which holds the iterator. Coroutines cannot inspect the main thread.
+local function runs_elsewhere(loop)
+    local owner = loop.owner[1]
+    if not owner or owner == coroutine.running() or coroutine.status(owner) == "dead" then
+        return false
     end
+    local level, index = 0, 1
+    while debug.getinfo(owner, level, "l") do
+        local name, value = debug.getlocal(owner, level, index)
+        if rawequal(value, loop.iterator) then
+            return true
+        elseif name then
+            index = index + 1
+        else
+            level, index = level + 1, 1
+        end
+    end
+    return false
 end
 
---- For loops that end when no event comes in time: for event in subscription:events(timeout) do ... end
--- With group or retries, an event is handled when the loop continues. If the loop is left, the event is redelivered;
--- in a group, or with retries above 0, that is a failed attempt.
-function Subscription:events(timeout)
-    leave(self)
-    return function()
-        if self.taken then
-            self.taken:ack()
+-- Completes the events at which loops were left. With the end of the subscription, `all` loops are.
+local function leave_loops(subscription, all)
+    for loop, event in pairs(subscription.loops) do
+        if all or not runs_elsewhere(loop) then
+            subscription.loops[loop] = nil
+            if subscription.leaving_fails then
+                event:nack()
+            else
+                lib.evbus_event_return(event.raw)
+            end
         end
-        local event = self:next(timeout)
-        self.taken = (self.in_group or self.retries_in_place) and event
+    end
+end
+jit.off(leave_loops) -- as for the other loops with pairs()
+
+--- For loops that end when no event comes in time: for event in subscription:events(timeout) do ... end
+-- With group or retries, an event is handled when its loop continues, and several coroutines may each run a loop. If a
+-- loop is left, the next call of events() or close() has its event redelivered; in a group, or with retries above 0,
+-- that is a failed attempt.
+function Subscription:events(timeout)
+    leave_loops(self)
+    local loop = { owner = setmetatable({}, { __mode = "v" }) }
+    function loop.iterator()
+        if self.loops[loop] then
+            self.loops[loop]:ack()
+            self.loops[loop] = nil
+        end
+        local event, message, code = self:next(timeout)
+        if not event and code ~= "ETIMEDOUT" and code ~= "ECLOSED" then
+            error(message, 0)
+        elseif self.in_group or self.retries_in_place then
+            self.loops[loop], loop.owner[1] = event, coroutine.running()
+        end
         return event
     end
+    return loop.iterator
 end
 
 --- A descriptor for poll(2) and others: when it can be read, take events(0). Never read or close it.
 function Subscription:fd()
-    return lib.evbus_queue_fd(self.queue)
+    if not self.descriptor then
+        local fd = lib.evbus_queue_fd_dup(self.queue)
+        if fd < 0 then
+            return fd
+        end
+        self.descriptor = ffi.gc(ffi.new("int[1]", fd), close_descriptor)
+    end
+    return self.descriptor[0]
 end
 
---- Ends the subscription. The group gets back what was not handled.
+--- Ends the subscription, and the loops and calls that wait for it. The group gets back what was not handled.
 function Subscription:close()
-    leave(self)
+    leave_loops(self, true)
     release(lib.evbus_unsubscribe, self.raw)
     release(lib.evbus_queue_free, self.queue)
-    self.raw, self.queue, self.taken, self.unfinished, self.latest[1] = nil, nil, nil, nil, nil
+    self.raw, self.queue, self.ended, self.latest, self.unfinished = nil, nil, true, {}, {}
+    release_descriptor(self)
 end
 
 return evbus

@@ -7,13 +7,14 @@ B=$(realpath "${B:-build}")
 module=$PWD/examples/lua
 unset "${!EVBUS_@}" "${!REDIS_@}" # of whoever runs this
 export EVBUS_LIBRARY=$B/libevbus.so.0
+valgrind=(valgrind -q --read-inline-info=no --undef-value-errors=no --error-exitcode=99)
 
 build() {
     mkdir -p "$B/languages/lua"
     cat >"$B/languages/lua/driver" <<END
 #!/bin/sh
 export EVBUS_LIBRARY='$EVBUS_LIBRARY' LUA_PATH='$module/?.lua;;'
-exec luajit '$PWD/tests/bindings/conformance/driver.lua' "\$@"
+exec \${EVB_TEST_VALGRIND:+${valgrind[*]}} luajit '$PWD/tests/bindings/conformance/driver.lua' "\$@"
 END
     chmod +x "$B/languages/lua/driver"
 }
@@ -21,7 +22,7 @@ END
 # What evbus.lua has of the header stands there, too: declarations line by line, codes and flags by name.
 declared() {
     local status=0 name
-    ! sed -n '/^ffi.cdef/,/^]]/{//!p}' "$module/evbus.lua" | grep -vxFf <(sed 's/unsigned long/size_t/g; s/long long/int64_t/g' "$B/evbus-ffi.h") ||
+    ! sed -n '/^ffi.cdef(\[\[/,/^]]/{//!p}' "$module/evbus.lua" | grep -vxFf <(sed 's/unsigned long/size_t/g; s/long long/int64_t/g' "$B/evbus-ffi.h") ||
         status=1
     while read -r name; do
         grep -qE "\<EVBUS_$name\>" "$B/evbus-ffi.h" || { echo "evbus-ffi.h has another value: $name" && status=1; }
@@ -43,11 +44,14 @@ lint() {
 
 tests() { (cd "$module" && busted --lua=luajit --lpath='./?.lua'); }
 
+under_valgrind() { (cd "$module" && "${valgrind[@]}" luajit "$(command -v busted)" --lpath='./?.lua' --tags=valgrind); }
+
 case ${1-} in
 build | lint) "$1" ;;
 '')
     check 'luacheck, and the declarations' lint
     check 'the tests of the module' tests
+    check 'its loops under valgrind' under_valgrind
     check 'the program of the README' tests/harness/readme.sh lua
     check 'the follow-up of the README' tests/harness/readme_follow_ups.sh lua
     summary

@@ -74,6 +74,66 @@ describe("a bus without Redis", function()
         own:close()
     end)
 
+    it("gives each of two loops its own cause #valgrind", function()
+        local own = assert(evbus.open({ ["correlation.inherit"] = "yes" }))
+        local inputs, outputs, loops = assert(own:subscribe("in")), assert(own:subscribe("out")), {}
+        for i = 1, 2 do
+            assert(own:publish("in", nil, { id = i }))
+            loops[i] = coroutine.wrap(function()
+                for _ in inputs:events(0) do
+                    coroutine.yield()
+                    assert(own:publish("out"))
+                end
+            end)
+            loops[i]()
+        end
+        for i = 1, 2 do
+            collectgarbage()
+            loops[i]()
+            assert.are.equal(tostring(i), only(outputs).correlation)
+        end
+        own:close()
+    end)
+
+    it("gives a call that waits on a closed subscription nothing of the next one #valgrind", function()
+        evbus.poll = coroutine.yield
+        finally(function() evbus.poll = nil end)
+        for _, method in ipairs({ "next", "run" }) do
+            local first = assert(bus:subscribe("first", nil, method == "run" and error or nil))
+            local reader = coroutine.wrap(first[method])
+            local fd = reader(first)
+            first:close()
+            local second = assert(bus:subscribe("second"))
+            assert.are_not.equal(fd, second:fd())
+            assert(bus:publish("second"))
+            local expected = method == "run" and { true } or { nil, "the subscription has ended", "ECLOSED" }
+            assert.are.same(expected, { reader(true) })
+            assert(second:next(0))
+            second:close()
+        end
+    end)
+
+    it("frees large events beside a large heap", function()
+        local growth = run("luajit spec/large_events.lua 2>&1")
+        assert.is_true(assert(tonumber(growth), growth) < 200, growth .. " MiB")
+    end)
+
+    it("lets LuaJIT compile none of its pairs() loops", function()
+        assert.are.equal("ok", run("luajit spec/hot_options.lua 2>&1"))
+    end)
+
+    it("raises the error of Ctrl-C again, and keeps the event #valgrind", function()
+        local calls = 0
+        local tasks = assert(bus:subscribe("a", { limit = 1 }, function()
+            calls = calls + 1
+            error(calls == 1 and "interrupted!" or "an expected failure: the download was interrupted!")
+        end))
+        assert(bus:publish("a"))
+        assert.has_error(function() tasks:run(0) end, "interrupted!")
+        assert.is_true(tasks:run(PATIENCE))
+        assert.are.equal(2, calls)
+    end)
+
     it("names no C function in its messages", function()
         local away = assert(evbus.open({ ["redis.url"] = "unix://" .. socket .. ".gone", ["log.stderr"] = "no" }))
         assert(away:publish("a", 1))
@@ -217,6 +277,25 @@ describe("with Redis", function()
         assert(job:nack(0))
         assert.are.equal("ENOENT", select(3, job:ack()))
         assert(assert(jobs:next(PATIENCE)):ack())
+        jobs:close()
+        assert(bus:close())
+    end)
+
+    it("a new loop takes over the job at which another coroutine has left its loop", function()
+        local bus = open("crew")
+        local jobs = assert(bus:subscribe("left", { group = "crew", from = "all" }))
+        assert(bus:publish("left"))
+        local first = coroutine.wrap(function()
+            for job in jobs:events(PATIENCE) do
+                if job.attempt == 1 then
+                    break
+                end
+            end
+            coroutine.yield()
+        end)
+        first()
+        assert.are.equal(2, jobs:events(PATIENCE)().attempt)
+        first()
         jobs:close()
         assert(bus:close())
     end)
