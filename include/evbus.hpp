@@ -14,6 +14,7 @@
 #include <evbus.h>
 
 #include <algorithm>
+#include <atomic>
 #include <chrono>
 #include <climits>
 #include <cstddef>
@@ -473,9 +474,12 @@ private:
 };
 
 /*
- * Events that a thread takes when it is ready: by next(), or by a loop over the queue, which ends
- * when the bus is closed and the queue is empty. Subscribe to groups with "ack=call": a job has then
- * failed unless its ack() was called. Otherwise it is handled when its thread takes the next event.
+ * Events that a thread takes when it is ready: by next(), or by a loop over the queue. Subscribe to
+ * groups with "ack=call": a job has then failed unless its ack() was called. Otherwise it is handled
+ * when its thread takes the next event.
+ *
+ * A loop ends when the bus is closed and the queue is empty. It skips the final answer of a
+ * subscription with "ack=explicit", and ends there if no subscription or event remains.
  */
 class evbus::queue
 {
@@ -490,16 +494,13 @@ public:
         using reference = const event &;
 
         iterator() = default;
-        explicit iterator(const queue *queue) : queue_(queue) { ++*this; }
+        explicit iterator(const queue *queue) : queue_(queue), ends_(*queue->ends_) { ++*this; }
         reference operator*() const noexcept { return *event_; }
         pointer operator->() const noexcept { return &*event_; }
         iterator &operator++()
         {
             event_.reset(); /* before the wait for the next one */
-            evbus_event *next = nullptr;
-            const int rc = evbus_queue_next(queue_->raw(), -1, &next, nullptr);
-            if (rc != EVBUS_ECLOSED && checked(rc) > 0)
-                event_.emplace(next);
+            event_ = queue_->next_in_loop(ends_);
             return *this;
         }
         void operator++(int) { ++*this; }
@@ -511,6 +512,7 @@ public:
 
     private:
         const queue *queue_ = nullptr;
+        std::size_t ends_ = 0; /* the queue's count when the loop began */
         std::optional<event> event_;
     };
 
@@ -523,7 +525,7 @@ public:
     {
         return subscription(checked(evbus_queue_subscribe(raw(), pattern, options, 0)));
     }
-    /* Nothing if there was no event in time. */
+    /* Nothing if there was no event in time. Any negative timeout waits for ever. */
     std::optional<event> next(milliseconds timeout = forever) const
     {
         evbus_event *next = nullptr;
@@ -531,12 +533,55 @@ public:
             return std::nullopt;
         return std::make_optional<event>(next);
     }
+    /* The same with a deadline. Once that has passed, it takes only an event that is waiting. */
+    template <class Clock, class Duration>
+    std::optional<event> next_until(std::chrono::time_point<Clock, Duration> deadline) const
+    {
+        using span = std::chrono::duration<double, std::milli>; /* cannot overflow */
+        for (;;) {
+            const span left = span(deadline.time_since_epoch()) - Clock::now().time_since_epoch();
+            auto found =
+                next(std::chrono::ceil<milliseconds>(std::clamp(left, span(0), span(INT_MAX))));
+            if (found || left <= span(0))
+                return found;
+        }
+    }
     iterator begin() const { return iterator(this); }
     iterator end() const { return {}; }
     /* For poll(). */
     int fd() const { return checked(evbus_queue_fd(raw())); }
 
 private:
+    /* Only one loop takes a final answer. The others check `ends_` at this interval. */
+    static constexpr int end_check_ms = 500;
+
+    static bool is_final_answer(const event &found)
+    {
+        return found.type() == "evbus.answer" && view(evbus_answer_text(found.raw())) == "ended";
+    }
+
+    bool has_subscriptions() const { return evbus_queue_stat(raw(), "subscriptions") > 0; }
+
+    std::optional<event> next_in_loop(std::size_t ends_before) const
+    {
+        for (;;) {
+            const bool is_ending = *ends_ != ends_before && !has_subscriptions();
+            evbus_event *next = nullptr;
+            const int rc = evbus_queue_next(raw(), is_ending ? 0 : end_check_ms, &next, nullptr);
+            if (rc == EVBUS_ECLOSED || (rc == 0 && is_ending))
+                return std::nullopt;
+            if (checked(rc) == 0)
+                continue;
+            event found(next);
+            if (!is_final_answer(found))
+                return found;
+            if (!has_subscriptions())
+                ++*ends_;
+        }
+    }
+
     std::unique_ptr<evbus_queue, freeing<evbus_queue_free>> raw_;
+    /* How often a loop has seen the last subscription end. A pointer keeps the queue movable. */
+    std::unique_ptr<std::atomic_size_t> ends_ = std::make_unique<std::atomic_size_t>(0);
 };
 #endif

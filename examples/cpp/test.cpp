@@ -378,6 +378,56 @@ TEST_CASE("a loop over a queue ends with the bus")
     CHECK(error_of([&queue] { queue.next(); }).code() == EVBUS_ECLOSED);
 }
 
+TEST_CASE("a loop skips final answers, yields requested ones, and ends with the last subscription")
+{
+    const auto bus = local();
+    const evbus::queue queue(bus);
+    (void)queue.subscribe("gone", "ack=explicit");
+    CHECK(queue.next(30s)->type() == "evbus.answer");
+    (void)queue.subscribe("gone", "ack=explicit");
+    const auto sub = queue.subscribe("job", "ack=explicit limit=1");
+    REQUIRE(evbus_queue_flush(queue.raw(), 0) == 0);
+    std::string types;
+    for (const auto &event : queue) {
+        types += std::string(event.type()) + ' ';
+        if (event.type() == "job")
+            event.ack();
+        else
+            bus.publish("job");
+    }
+    CHECK(types == "evbus.answer job ");
+}
+
+TEST_CASE("a loop continues for a subscription without ack=explicit, and takes its last events")
+{
+    const auto bus = local();
+    const evbus::queue queue(bus);
+    const evbus::subscription plain(evbus_queue_subscribe(queue.raw(), "a", "limit=2", 7));
+    std::optional other(queue.subscribe("b", "ack=explicit"));
+    CHECK(evbus_queue_stat(queue.raw(), "subscriptions") == 2);
+    bus.publish("a");
+    bus.publish("a");
+    other.reset();
+    CHECK(std::distance(queue.begin(), queue.end()) == 2);
+}
+
+TEST_CASE("next_until() returns at its deadline, also if that has passed")
+{
+    using clock = std::chrono::steady_clock;
+    const auto bus = local();
+    const evbus::queue queue(bus);
+    const auto sub = queue.subscribe("a");
+    const auto deadline = clock::now() + 20ms;
+    CHECK_FALSE(queue.next_until(deadline));
+    CHECK(clock::now() >= deadline);
+    CHECK_FALSE(queue.next_until(std::chrono::system_clock::now() - 1s));
+    CHECK_FALSE(queue.next_until(clock::time_point::min()));
+    for (const auto time : {deadline, clock::time_point::max()}) {
+        bus.publish("a");
+        CHECK(queue.next_until(time));
+    }
+}
+
 TEST_CASE("a bus with work outstanding ends at once, and its requests with an error")
 {
     const auto begin = std::chrono::steady_clock::now();

@@ -20,7 +20,13 @@ lint() {
     in_folder cargo fmt --check && in_folder cargo clippy --quiet --locked --all-targets -- -D warnings
 }
 
-same_version() { grep -qx "version = \"$version\"" $folder/Cargo.toml; }
+same_version() { [ "$(grep '^version = ' $folder/Cargo.toml | sort -u)" = "version = \"$version\"" ]; }
+
+# The patch stands in for a registry that has evbus-sys. A copy keeps it out of Cargo.lock.
+package() (
+    mkdir "$tmp/crates" && cp -r $folder/Cargo.* $folder/evbus{,-sys} "$tmp/crates" && cd "$tmp/crates" &&
+        cargo package --quiet --offline --workspace --config "patch.crates-io.evbus-sys.path='$PWD/evbus-sys'"
+)
 
 # Functions, constants and types of functions in Rust's words, one a line, without paths, spaces and the types of
 # constants, which are those of C's enum to bindgen.
@@ -47,6 +53,7 @@ lint) lint ;;
     check 'rustfmt and clippy' lint
     check 'the tests' in_folder cargo test --quiet --locked
     check 'the documentation' in_folder cargo doc --quiet --locked --no-deps
+    check 'cargo package' package
     check 'the program of the README' tests/harness/readme.sh rust
     check 'the follow-up of the README' tests/harness/readme_follow_ups.sh rust
     summary

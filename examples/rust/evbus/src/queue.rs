@@ -1,11 +1,15 @@
 //! Queues: the program takes events when it is ready.
-use crate::error::{c, check, made, ms, Result};
+use crate::error::{c, check, made, ms, view, Result};
 use crate::event::Event;
 use crate::subscription::Subscription;
 use evbus_sys as sys;
 use std::os::raw::c_int;
 use std::ptr::{self, NonNull};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+
+/// Only one loop takes a final answer. The others check `Queue::ends` at this interval.
+const END_CHECK_MS: c_int = 500;
 
 /// Collects the events of its subscriptions. Several threads may take events from it.
 ///
@@ -23,7 +27,11 @@ use std::time::Duration;
 /// }
 /// # Ok::<(), evbus::Error>(())
 /// ```
-pub struct Queue(NonNull<sys::evbus_queue>);
+pub struct Queue {
+    raw: NonNull<sys::evbus_queue>,
+    /// How often a loop has seen the last subscription end.
+    ends: AtomicUsize,
+}
 
 // SAFETY: any function of C may be called from any thread; only the last owner frees the queue.
 unsafe impl Send for Queue {}
@@ -31,11 +39,11 @@ unsafe impl Sync for Queue {}
 
 impl Queue {
     pub(crate) fn new(raw: NonNull<sys::evbus_queue>) -> Queue {
-        Queue(raw)
+        Queue { raw, ends: AtomicUsize::new(0) }
     }
 
     pub fn raw(&self) -> *mut sys::evbus_queue {
-        self.0.as_ptr()
+        self.raw.as_ptr()
     }
 
     pub fn subscribe(&self, pattern: &str, options: &str) -> Result<Subscription> {
@@ -60,6 +68,10 @@ impl Queue {
         Ok(NonNull::new(event).map(|event| unsafe { Event::from_raw(event) }))
     }
 
+    fn has_subscriptions(&self) -> bool {
+        unsafe { sys::evbus_queue_stat(self.raw(), b"subscriptions\0".as_ptr().cast()) > 0 }
+    }
+
     /// A descriptor that can be polled and belongs to the queue.
     pub fn fd(&self) -> Result<c_int> {
         check(unsafe { sys::evbus_queue_fd(self.raw()) })
@@ -77,23 +89,46 @@ impl<'a> IntoIterator for &'a Queue {
     type IntoIter = Events<'a>;
 
     fn into_iter(self) -> Events<'a> {
-        Events(self)
+        Events { queue: self, ends_before: self.ends.load(Ordering::SeqCst) }
     }
 }
 
 /// The events of a queue, until the bus is closed and the queue is empty.
 ///
+/// It skips the final answer of a subscription with `ack=explicit`, and ends there if no
+/// subscription or event remains.
+///
 /// # Panics
 /// If it would wait for ever: in a handler on the bus's loop, or in a child of `fork()`.
-pub struct Events<'a>(&'a Queue);
+pub struct Events<'a> {
+    queue: &'a Queue,
+    ends_before: usize,
+}
+
+fn is_final_answer(event: &Event) -> bool {
+    // SAFETY: the text lives as long as the event.
+    event.kind() == "evbus.answer"
+        && unsafe { view(sys::evbus_answer_text(event.raw())) } == Some("ended")
+}
 
 impl Iterator for Events<'_> {
     type Item = Event;
 
     fn next(&mut self) -> Option<Event> {
-        match self.0.take(-1) {
-            Err(error) if error.code() != sys::EVBUS_ECLOSED => panic!("{error}"),
-            taken => taken.ok().flatten(),
+        let queue = self.queue;
+        loop {
+            let is_ending =
+                queue.ends.load(Ordering::SeqCst) != self.ends_before && !queue.has_subscriptions();
+            match queue.take(if is_ending { 0 } else { END_CHECK_MS }) {
+                Ok(Some(event)) if !is_final_answer(&event) => return Some(event),
+                Ok(Some(_)) if !queue.has_subscriptions() => {
+                    queue.ends.fetch_add(1, Ordering::SeqCst);
+                }
+                Ok(None) if is_ending => return None,
+                Ok(_) => {}
+                Err(error) if error.code() == sys::EVBUS_ECLOSED => return None,
+                Err(error) => panic!("{error}"),
+            }
         }
     }
 }

@@ -372,3 +372,24 @@ fn interleaved_tasks_keep_their_causes() -> Result<(), Error> {
     }
     Ok(())
 }
+
+#[test]
+fn a_loop_skips_final_answers_and_ends_with_the_last_subscription() -> Result<(), Error> {
+    let bus = local();
+    let queue = bus.queue("")?;
+    drop(queue.subscribe("gone", "ack=explicit")?);
+    assert_eq!(queue.next(LONG)?.unwrap().kind(), "evbus.answer");
+    drop(queue.subscribe("gone", "ack=explicit")?);
+    let _jobs = queue.subscribe("job", "ack=explicit limit=1")?;
+    assert_eq!(unsafe { sys::evbus_queue_flush(queue.raw(), 0) }, 0);
+    let mut kinds = vec![];
+    for event in &queue {
+        kinds.push(event.kind().to_owned());
+        match event.kind() {
+            "job" => event.ack()?,
+            _ => bus.publish("job", None).map(drop)?,
+        }
+    }
+    assert_eq!(kinds, ["evbus.answer", "job"]);
+    Ok(())
+}
