@@ -46,14 +46,16 @@ func (b *Bus) Listen(ctx context.Context, pattern string, opts ...Option) (*Subs
 	return s, nil
 }
 
-// takeTimeout removes a job's Timeout from the options, and returns it or 0. The library would count the time that
-// a job waits for the channel's reader. It keeps an invalid option, which it reports, and timeouts in simulated time.
+// takeTimeout returns a job's Timeout or 0, and leaves the library only to report a stall after that time. The library
+// would count the time that a job waits for the channel's reader. It keeps an invalid option, which it reports, and
+// timeouts in simulated time.
 func takeTimeout(o options) time.Duration {
 	timeout := o.duration("timeout")
 	if !o.has("group") || timeout <= 0 || !strings.ContainsAny(o["timeout"], "smhd") || calls.Stores.Load() > 0 {
 		return 0
 	}
 	delete(o, "timeout")
+	o.setDefault("stall", durationOption(timeout))
 	return timeout
 }
 

@@ -1,8 +1,10 @@
 package evbus_test
 
 import (
+	"bytes"
 	"context"
 	"testing"
+	"time"
 
 	"evbus"
 )
@@ -48,4 +50,24 @@ func TestFollowUpsPassBacklogLimits(t *testing.T) {
 	is(t, publish(first, plain), evbus.ErrFull)
 	must(t, publish(ctx, job))
 	take(t, jobs)
+}
+
+func TestHungReaderIsReportedAsStalled(t *testing.T) {
+	t.Parallel()
+	bus := newServer(t).open("shop")
+	isStalled := func() bool { return bytes.Contains(bus.Health(), []byte("has finished none of its events")) }
+	jobs, err := bus.Subscribe(background, "job", evbus.Group("crew"), evbus.From("all"), evbus.Retries(0),
+		evbus.Timeout(100*time.Millisecond))
+	must(t, err)
+	for i := 0; i < 3; i++ {
+		must(t, bus.Publish("job", i))
+	}
+	take(t, jobs)
+	eventually(t, "it has stalled", isStalled)
+	for i := 0; i < 2; i++ {
+		job := take(t, jobs)
+		equal(t, job.Attempt, 1)
+		_ = job.Ack() // on a slow machine, it has timed out
+	}
+	eventually(t, "it has recovered", func() bool { return !isStalled() })
 }
