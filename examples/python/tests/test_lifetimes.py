@@ -118,6 +118,18 @@ bus.run()
 
 
 class Loops(WithRedis):
+    def test_pausing_a_loop_with_requeue_uses_no_attempt(self) -> None:
+        bus, attempts = self.open(lease_ttl="1m", group_retry_delay="10ms"), []
+        bus.publish("payment")
+        with bus.events("payment", durable="ledger", retries=3, from_="all") as payments:
+            for pauses in (True, True, False, True):
+                for event in payments:
+                    attempts.append(event.attempt)
+                    if pauses:
+                        event.requeue()
+                    break
+        self.assertEqual(attempts, [1, 1, 1, 2])
+
     def test_leaving_a_loop_releases_its_lease(self) -> None:
         gc.disable()
         self.addCleanup(gc.enable)
