@@ -137,6 +137,10 @@ private:
             subscribe(line);
         else if (verb == "loop")
             start_loop(line);
+        else if (verb == "join")
+            join(line.at(1));
+        else if (verb == "unsubscribe")
+            unsubscribe(line.at(1));
         else if (verb == "connected")
             bus_.wait_connected(patience);
         else if (verb == "open")
@@ -173,14 +177,28 @@ private:
 
     void start_loop(const words &line)
     {
-        evbus::queue queue(bus_);
-        auto sub = queue.subscribe(line.at(2), "ack=explicit " + joined(line, 3));
-        std::thread([this, name = line.at(1), queue = std::move(queue), sub = std::move(sub)] {
+        const auto &name = line.at(1);
+        const auto &queue = queues_.try_emplace(name, bus_).first->second;
+        const std::lock_guard lock(mutex_);
+        loop_subs_.emplace(name, queue.subscribe(line.at(2), "ack=explicit " + joined(line, 3)));
+        join(name);
+    }
+
+    void join(const std::string &name)
+    {
+        std::thread([this, name, &queue = queues_.at(name)] {
             for (const auto &event : queue)
-                if (event.type() == "evbus.answer" || !handle_in_loop(name, event))
+                if (!handle_in_loop(name, event))
                     break;
+            unsubscribe(name);
             say({"left", name});
         }).detach();
+    }
+
+    void unsubscribe(const std::string &name)
+    {
+        const std::lock_guard lock(mutex_);
+        loop_subs_.erase(name);
     }
 
     // Returns whether the loop continues.
@@ -229,6 +247,8 @@ private:
         for (const auto &step : split(event.attr("do").value_or(""), ',')) {
             if (step == "hold")
                 hold(id);
+            else if (step == "interrupt")
+                interrupt(id);
             else if (step == "fail")
                 throw std::runtime_error("broken " + id);
             else if (step == "reject")
@@ -237,6 +257,12 @@ private:
                 return event.postpone(1h);
             else if (step == "publish")
                 bus_.publish(evbus::event("out").set_id(id));
+            else if (step == "branch")
+                bus_.publish(
+                    evbus::event("out").set_id(id).set_cause(event).set_correlation("own").set_attr(
+                        "traceparent", "own"));
+            else if (step == "correlate")
+                bus_.publish(evbus::event("out").set_id(id).set_correlation(event.correlation()));
             else if (step == "batch")
                 bus_.publish(evbus::event("out"), EVBUS_BATCH);
             else if (step == "ask")
@@ -249,6 +275,13 @@ private:
                 bus_.reply(event, with_data("reply", data_of(event)));
         }
         say({"end", sub, id});
+    }
+
+    void interrupt(const std::string &id)
+    {
+        const std::lock_guard lock(mutex_);
+        if (open_.count(id) == 0)
+            kill(getpid(), SIGINT);
     }
 
     void hold(const std::string &id)
@@ -269,6 +302,8 @@ private:
     std::set<std::string> open_;
     evbus::bus bus_;
     std::map<std::string, evbus::subscription> subs_;
+    std::map<std::string, evbus::queue> queues_;
+    std::map<std::string, evbus::subscription> loop_subs_; // under mutex_
 };
 } // namespace
 

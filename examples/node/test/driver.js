@@ -82,10 +82,16 @@ async function handle(name, signal, event) {
   let reply;
   for (const step of event.attributes.do?.split(',') ?? []) {
     if (step === 'hold' && !opened.has(id)) await once(gates, `open ${id}`, { signal });
+    if (step === 'interrupt' && !opened.has(id)) process.kill(process.pid, 'SIGINT');
     if (step === 'fail') throw new Error(`broken ${id}`);
     if (step === 'reject') return event.reject(`rejected ${id}`);
     if (step === 'postpone') return event.postpone(3_600_000);
     if (step === 'publish') bus.publish('out', undefined, { id });
+    if (step === 'branch') {
+      const own = { correlation: 'own', attributes: { traceparent: 'own' } };
+      bus.publish('out', undefined, { id, ...own, cause: event });
+    }
+    if (step === 'correlate') bus.publish('out', undefined, { id, correlation: event.correlation });
     if (step === 'batch') bus.publish('out', undefined, { batch: true });
     if (step === 'ask') await bus.request('ask', undefined, { attributes: { do: 'reply' }, timeout: 30000 });
     if (step === 'confirm') await bus.publishConfirmed('out', undefined, { id });
@@ -110,8 +116,8 @@ function subscribe(method, name, pattern, words) {
   subscriptions.set(name, { subscription, controller });
 }
 
-async function loop(name, subscription) {
-  for await (const event of subscription) {
+async function loop(name) {
+  for await (const event of subscriptions.get(name).subscription) {
     await handle(name, undefined, event).catch((error) => event.fail(error));
     if (event.attributes.leave) break;
   }
@@ -131,7 +137,12 @@ const commands = {
     controller.abort();
     return subscription.closed;
   },
-  loop: (name, pattern, ...words) => void loop(name, bus.subscribe(pattern, toOptions(words))),
+  loop(name, pattern, ...words) {
+    subscriptions.set(name, { subscription: bus.subscribe(pattern, toOptions(words)) });
+    loop(name);
+  },
+  join: (name) => void loop(name),
+  unsubscribe: (name) => void subscriptions.get(name).subscription.close(),
   stat: (name, stat) => subscriptions.get(name).subscription.stats()[stat],
   publish: (type, data, ...words) => bus.publish(type, toData(data), toFields(words)),
   report: async (type, data, ...words) =>

@@ -6,6 +6,7 @@ The first argument is the kind of handler: "threads" or "async". Commands run on
 import asyncio
 import json
 import logging
+import os
 import signal
 import sys
 import threading
@@ -25,6 +26,7 @@ output = threading.Lock()
 gates: defaultdict[str, "Future[None]"] = defaultdict(Future)
 gates_lock = threading.Lock()
 subscriptions: dict[str, evbus.Subscription] = {}
+loops: dict[str, evbus.Events] = {}
 special: dict[str, str] = {}
 loop = asyncio.new_event_loop()
 bus: evbus.Bus
@@ -83,6 +85,8 @@ def steps(name: str, event: evbus.Event) -> Iterator["Future[Any] | Awaitable[ob
     for step in event.attrs.get("do", "").split(","):
         if step == "hold":
             yield gate(event.id)
+        elif step == "interrupt" and not gate(event.id).done():
+            os.kill(os.getpid(), signal.SIGINT)
         elif step == "fail":
             raise RuntimeError(f"broken {event.id}")
         elif step == "reject":
@@ -91,6 +95,10 @@ def steps(name: str, event: evbus.Event) -> Iterator["Future[Any] | Awaitable[ob
             return event.postpone(3600)
         elif step == "publish":
             bus.publish(evbus.Event("out", id=event.id))
+        elif step == "branch":
+            bus.publish(evbus.Event("out", id=event.id, correlation="own", attrs={"traceparent": "own"}, cause=event))
+        elif step == "correlate":
+            bus.publish(evbus.Event("out", id=event.id, correlation=event.correlation))
         elif step == "batch":
             bus.publish("out", flags=evbus.Flag.BATCH)
         elif step == "ask":
@@ -136,7 +144,12 @@ def subscribe(name: str, pattern: str, *options: str) -> None:
 
 
 def iterate(name: str, pattern: str, *options: str) -> None:
-    events = bus.events(pattern, **pairs(options))
+    loops[name] = bus.events(pattern, **pairs(options))
+    join(name)
+
+
+def join(name: str) -> None:
+    events = loops[name]
 
     def take() -> None:
         for event in events:
@@ -185,6 +198,8 @@ COMMANDS: dict[str, Callable[..., object]] = {
     "open": open_gate,
     "cancel": lambda name: on_loop(subscriptions[name].abort()),
     "loop": iterate,
+    "join": join,
+    "unsubscribe": lambda name: loops[name].cancel(),
     "stat": lambda name, statistic: subscriptions[name].stats()[statistic],
     "publish": lambda *fields: bus.publish(make_event(*fields)),
     "report": report,

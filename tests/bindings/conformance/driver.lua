@@ -10,10 +10,11 @@ long read(int fd, void *buffer, size_t room);
 int sigaddset(void *set, int number);
 int sigprocmask(int how, const void *set, void *old);
 int signalfd(int fd, const void *set, int flags);
+int raise(int number);
 int getpid(void);
 int kill(int pid, int number);
 ]])
-local POLLIN, SIG_BLOCK, SIGTERM, PATIENCE = 1, 0, 15, 30
+local POLLIN, POLLNVAL, SIG_BLOCK, SIGINT, SIGTERM, PATIENCE = 1, 32, 0, 2, 15, 30
 local MISSING = "concurrency typed due report dead groups trace log password settings reconnect"
 
 -- ---- the event loop ----
@@ -54,6 +55,7 @@ local function turn()
     end
     ffi.C.poll(fds, count, -1)
     for i = 0, count - 1 do
+        assert(fds[i].revents ~= POLLNVAL, "a coroutine waits for a closed descriptor") -- epoll would never wake it
         readable[fds[i].fd] = fds[i].revents ~= 0
     end
     resume_all(function(cause) return readable[cause] end)
@@ -146,6 +148,8 @@ local function handle(name, event)
     for _, step in ipairs(split(event.attrs["do"] or "", ",")) do
         if step == "hold" and not open[event.id] then
             coroutine.yield(event.id)
+        elseif step == "interrupt" and not open[event.id] then
+            ffi.C.raise(SIGINT)
         elseif step == "fail" then
             error("broken " .. event.id)
         elseif step == "reject" then
@@ -154,6 +158,11 @@ local function handle(name, event)
             return assert(event:postpone(3600))
         elseif step == "publish" then
             assert(bus:publish("out", nil, { id = event.id }))
+        elseif step == "branch" then
+            local options = { id = event.id, cause = event, correlation = "own", attrs = { traceparent = "own" } }
+            assert(bus:publish("out", nil, options))
+        elseif step == "correlate" then
+            assert(bus:publish("out", nil, { id = event.id, correlation = event.correlation }))
         elseif step == "batch" then
             assert(bus:publish("out", nil, { batch = true }))
         elseif step == "ask" then
@@ -188,12 +197,21 @@ function commands.open(id)
 end
 
 function commands.cancel(name)
-    waiting[threads[name]] = nil
+    if type(waiting[threads[name]]) == "string" then -- a handler is cancelled by never resuming it
+        waiting[threads[name]] = nil
+    end
     subs[name]:close()
 end
 
 function commands.loop(name, pattern, ...)
-    local sub = check(bus:subscribe(pattern, table_of(...)))
+    local options = table_of(...)
+    options.concurrency, options.key = nil, nil -- each loop has one event in flight
+    subs[name] = check(bus:subscribe(pattern, options))
+    commands.join(name)
+end
+
+function commands.join(name)
+    local sub = subs[name]
     local function take()
         for event in sub:events() do
             handle(name, event)
@@ -204,7 +222,8 @@ function commands.loop(name, pattern, ...)
     end
     start(function()
         repeat -- a failure leaves the loop, and the next loop continues
-            local has_ended = pcall(take)
+            local has_ended, reason = pcall(take)
+            assert(has_ended or reason:find("broken"), reason)
         until has_ended
         sub:close()
         say("left", name)
@@ -220,6 +239,7 @@ function commands.history(...)
 end
 
 function commands.connected() check(bus:wait(PATIENCE)) end
+function commands.unsubscribe(name) subs[name]:close() end
 function commands.stat(name, key) return subs[name]:stat(key) end
 function commands.publish(...) check(bus:publish(event_of(...))) end
 function commands.request(...) return data_of(check(bus:request(event_of(...)))) end

@@ -12,6 +12,7 @@ from typing import Callable, Dict, List, Optional, Sequence, Tuple, TypeVar
 T = TypeVar("T")
 
 DEADLINE = 40  # seconds for any one condition; only a failing scenario waits that long
+VALGRIND_ERROR = 99  # the exit status of a driver with EVB_TEST_VALGRIND
 
 
 class Failure(Exception):
@@ -169,8 +170,8 @@ class Driver:
     def loop(self, sub: str, pattern: str, *options: str) -> None:
         self.do("loop", sub, pattern, *options)
 
-    def wait_left(self, sub: str) -> None:
-        self.lines("left", sub, count=1)
+    def wait_left(self, sub: str, loops: int = 1) -> None:
+        self.lines("left", sub, count=loops)
 
     def publish(self, type: str, ids: Sequence[str], *fields: str) -> None:
         """Publishes an event without data for each id, and waits until Redis has them."""

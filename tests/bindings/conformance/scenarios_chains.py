@@ -88,3 +88,16 @@ def handlers_pass_on_their_correlation_ids(run: Run) -> None:
 def correlation_ids_are_not_inherited_by_default(run: Run) -> None:
     for kind, found in publish_in_handlers(run).items():
         same(found, ([], ""), f"the flow and trace of {kind}")
+
+
+@scenario("cause")
+def explicit_ids_take_precedence_over_the_cause(run: Run) -> None:
+    worker, peer = run.subject("correlation.inherit=yes"), run.peer()
+    peer.subscribe("out", "out")
+    worker.subscribe("s", "task")
+    for step in ("branch", "correlate"):
+        peer.publish("task", [step], f"@do={step}", "correlation=input", "@traceparent=input")
+    traces = {call.id: call.attr("traceparent") for call in peer.calls("out", 2)}
+    same(traces, {"branch": "own", "correlate": "input"}, "traces")
+    for step, flow in traces.items():
+        same(peer.do("history", "type=out", f"correlation={flow}"), [step], f"the flow {flow}")

@@ -2,7 +2,7 @@
 
 from typing import Dict, Tuple
 
-from harness import Run, numbered, same, scenario, settle
+from harness import Driver, Run, numbered, same, scenario, settle
 
 
 @scenario("failure")
@@ -91,3 +91,65 @@ def timeout_in_a_loop_spares_the_waiting_job(run: Run) -> None:
     subject.finished("s", 2)
     subject.close()
     same(peer.do("history", "type=job", "dead=yes"), [letter.id], "dead letters")
+
+
+@scenario("close")
+def unsubscribing_ends_a_waiting_loop(run: Run) -> None:
+    subject = run.subject()
+    for sub, options in {"plain": (), "group": ("group=crew",), "durable": ("durable=d",)}.items():
+        subject.loop(sub, sub, "from=all", *options)
+        subject.publish(sub, ["own"])
+        subject.finished(sub, 1)
+        subject.do("unsubscribe", sub)
+        subject.loop(f"after-{sub}", f"after.{sub}", "from=all")  # it may reuse the memory and the descriptor
+        subject.wait_left(sub)
+        subject.publish(f"after.{sub}", ["other"])
+        same(subject.started(f"after-{sub}", 1), ["other"], f"{sub}: the next subscriber's events")
+        same(subject.started(sub), ["own"], f"{sub}: events")
+
+
+@scenario("close")
+def closing_gives_a_waiting_loop_no_event(run: Run) -> None:
+    subject = run.subject()
+    subject.loop("s", "job", "group=crew", "from=all")
+    subject.publish("job", ["only"])
+    subject.finished("s", 1)
+    subject.close()
+    same(subject.started("s"), ["only"], "events")
+
+
+def start_two_loops(subject: Driver, peer: Driver, steps: str, *options: str) -> None:
+    """They hold the jobs "first" and "second". The second loop starts while the first is working."""
+    subject.loop("s", "job", "group=crew", "from=all", "concurrency=2", "key=none", *options)
+    peer.publish("job", ["first"], "@do=hold")
+    subject.started("s", 1)
+    subject.do("join", "s")
+    peer.publish("job", ["second"], f"@do={steps}")
+    same(subject.started("s", 2), ["first", "second"], "jobs in flight")
+
+
+@scenario("failure")
+def two_loops_complete_their_own_jobs(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    start_two_loops(subject, peer, "hold,fail", "retries=1")
+    subject.do("open", "first")
+    subject.finished("s", 1)
+    settle()
+    subject.do("open", "second")
+    subject.calls("s", 3)
+    subject.do("unsubscribe", "s")
+    subject.wait_left("s", 2)
+    calls = [(call.id, call.attempt) for call in subject.calls("s")]
+    same(calls, [("first", 1), ("second", 1), ("second", 2)], "calls")
+
+
+@scenario("limits")
+def two_loops_end_at_the_limit(run: Run) -> None:
+    subject, peer = run.subject(), run.peer()
+    start_two_loops(subject, peer, "hold", "limit=3")
+    for id in ("first", "second"):
+        subject.do("open", id)
+    subject.finished("s", 2)
+    peer.publish("job", ["last"])
+    subject.wait_left("s", 2)
+    same(subject.started("s"), ["first", "second", "last"], "jobs")

@@ -7,7 +7,7 @@ from collections import Counter
 from contextlib import closing
 from typing import Dict, List, Set
 
-from harness import Driver, Run, numbered, same, scenario, settle
+from harness import DEADLINE, VALGRIND_ERROR, Driver, Run, expect, numbered, same, scenario, settle
 from proxy import Proxy
 
 RESTARTS = int(os.environ.get("EVB_TEST_RESTARTS", "2"))
@@ -74,6 +74,28 @@ def one_shot_publisher_with_an_outbox_file(run: Run) -> None:
     if time.monotonic() - began >= CONNECT_SECONDS:  # a slow machine may leave the events to the next process
         run.peer(*settings)
     same(peer.started("s", 3), numbered(3), "the events")
+
+
+def interrupt_worker(run: Run, command: str) -> None:
+    subject, peer = run.subject("lease.ttl=2s", "close.timeout=1s"), run.peer()
+    peer.publish("task", ["interrupted"], "@do=interrupt,hold")
+    peer.publish("task", ["next"])
+    subject.send(command, "s", "task", *WORKER["durable"])
+    expect(subject.process.wait(DEADLINE) != VALGRIND_ERROR, "valgrind has found an error")
+    same(set(subject.started("s", 1)), {"interrupted"}, "events before the exit")
+    peer.do("open", "interrupted")
+    peer.do("subscribe", "s", "task", *WORKER["durable"])
+    same(peer.finished("s", 2), ["interrupted", "next"], "the successor's events")
+
+
+@scenario("close")
+def interrupt_in_a_handler_skips_no_event(run: Run) -> None:
+    interrupt_worker(run, "subscribe")
+
+
+@scenario("close")
+def interrupt_in_a_loop_skips_no_event(run: Run) -> None:
+    interrupt_worker(run, "loop")
 
 
 def restart_worker(run: Run, graceful: bool) -> Dict[str, Counter[str]]:

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"evbus"
@@ -54,6 +55,10 @@ func (d *driver) step(ctx context.Context, step string, event *evbus.Event) erro
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	case "interrupt":
+		if !isOpen(d.gate(event.ID)) {
+			return syscall.Kill(syscall.Getpid(), syscall.SIGINT)
+		}
 	case "fail":
 		return errors.New("broken " + event.ID)
 	case "reject":
@@ -62,6 +67,13 @@ func (d *driver) step(ctx context.Context, step string, event *evbus.Event) erro
 		return event.Postpone(time.Hour)
 	case "publish":
 		return d.bus.PublishEvent(&evbus.Event{Type: "out", ID: event.ID}, 0)
+	case "branch":
+		out := &evbus.Event{Type: "out", ID: event.ID}
+		out.SetCause(event)
+		out.Correlation, out.Attrs = "own", map[string]string{"traceparent": "own"}
+		return d.bus.PublishEvent(out, 0)
+	case "correlate":
+		return d.bus.PublishEvent(&evbus.Event{Type: "out", ID: event.ID, Correlation: event.Correlation}, 0)
 	case "batch":
 		return d.bus.PublishEvent(&evbus.Event{Type: "out"}, evbus.Batch)
 	case "ask":

@@ -146,12 +146,21 @@ func (d *driver) run(ctx context.Context, command string, args []string) (any, e
 			close(gate)
 		}
 		return nil, nil
-	case "cancel":
+	case "cancel", "unsubscribe":
 		d.subs[args[0]].cancel()
 		<-d.subs[args[0]].Done()
 		return nil, nil
 	case "loop":
-		return nil, d.loop(args[0], args[1], args[2:])
+		ctx, cancel := context.WithCancel(context.Background())
+		sub, err := d.bus.Listen(ctx, args[1], options(args[2:])...)
+		d.subs[args[0]] = subscription{sub, cancel}
+		if err != nil {
+			return nil, err
+		}
+		fallthrough
+	case "join":
+		go d.loop(args[0], d.subs[args[0]])
+		return nil, nil
 	case "stat":
 		s := d.subs[args[0]].Stats()
 		return map[string]any{"delivered": s.Delivered, "failed": s.Failed, "dropped": s.Dropped, "polled": s.Polled,
@@ -197,28 +206,19 @@ func options(pairs []string) (all []evbus.Option) {
 	return all
 }
 
-func (d *driver) loop(name, pattern string, pairs []string) error {
-	ctx, cancel := context.WithCancel(context.Background())
-	events, err := d.bus.Subscribe(ctx, pattern, options(pairs)...)
-	if err != nil {
-		cancel()
-		return err
-	}
-	go func() {
-		defer say("left", name)
-		defer cancel()
-		for event := range events {
-			if err := d.handler(name)(ctx, event); err != nil {
-				_ = event.Fail(-1, err.Error())
-			} else if event.Attrs["leave"] != "" {
-				_ = event.Return()
-				break
-			} else {
-				_ = event.Ack()
-			}
+func (d *driver) loop(name string, sub subscription) {
+	defer say("left", name)
+	defer sub.cancel()
+	for event := range sub.Events() {
+		if err := d.handler(name)(context.Background(), event); err != nil {
+			_ = event.Fail(-1, err.Error())
+		} else if event.Attrs["leave"] != "" {
+			_ = event.Return()
+			break
+		} else {
+			_ = event.Ack()
 		}
-	}()
-	return nil
+	}
 }
 
 func (d *driver) publish(ctx context.Context, command string, event *evbus.Event) (any, error) {

@@ -1,20 +1,22 @@
 //! The Rust driver of the conformance suite; tests/bindings/conformance/README.md has its protocol.
-use evbus::{sys, Bus, Draft, Event, Subscription};
+use evbus::{sys, Bus, Draft, Event, Queue, Subscription};
 use std::collections::{HashMap, HashSet};
 use std::error::Error;
 use std::os::raw::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Condvar, Mutex};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 use std::{env, io, thread};
 
 const MISSING: &str = "cancel due report dead groups trace log metrics password settings reconnect";
 const PATIENCE: Duration = Duration::from_secs(30);
+const SIGINT: c_int = 2;
 const SIGTERM: c_int = 15;
 
 static STOP: AtomicBool = AtomicBool::new(false);
 
 extern "C" {
+    fn kill(pid: u32, number: c_int) -> c_int;
     fn signal(number: c_int, handler: extern "C" fn(c_int)) -> usize;
 }
 
@@ -26,6 +28,7 @@ struct Driver {
     bus: Bus,
     open: Mutex<HashSet<String>>,
     opened: Condvar,
+    loops: Mutex<HashMap<String, (Arc<Queue>, Subscription)>>,
 }
 
 fn main() -> evbus::Result<()> {
@@ -33,8 +36,12 @@ fn main() -> evbus::Result<()> {
     unsafe { signal(SIGTERM, stop) };
     let args: Vec<String> = env::args().skip(1).collect();
     let bus = Bus::open(args.iter().filter_map(|arg| arg.split_once('=')))?;
-    let driver: &Driver =
-        Box::leak(Box::new(Driver { bus, open: Mutex::default(), opened: Condvar::new() }));
+    let driver: &Driver = Box::leak(Box::new(Driver {
+        bus,
+        open: Mutex::default(),
+        opened: Condvar::new(),
+        loops: Mutex::default(),
+    }));
     println!("ready\t{}", MISSING.replace(' ', "\t"));
     thread::spawn(|| driver.serve());
     while !STOP.load(Ordering::Relaxed) {
@@ -68,6 +75,8 @@ impl Driver {
                 subs.insert(name.to_string(), self.subscribe(name, pattern, options)?);
             }
             ["loop", name, pattern, options @ ..] => self.start_loop(name, pattern, options)?,
+            ["join", name] => self.join(name),
+            ["unsubscribe", name] => self.unsubscribe(name),
             ["connected"] => self.bus.wait_connected(PATIENCE)?,
             ["open", id] => {
                 self.open.lock().unwrap().insert(id.to_string());
@@ -97,10 +106,21 @@ impl Driver {
     }
 
     fn start_loop(&'static self, name: &str, pattern: &str, options: &[&str]) -> evbus::Result<()> {
-        let (name, queue) = (name.to_string(), self.bus.queue("")?);
+        let queue = Arc::new(self.bus.queue("")?);
         let sub = queue.subscribe(pattern, &format!("ack=explicit {}", options.join(" ")))?;
+        self.loops.lock().unwrap().insert(name.to_string(), (queue, sub));
+        self.join(name);
+        Ok(())
+    }
+
+    fn unsubscribe(&self, name: &str) {
+        self.loops.lock().unwrap().remove(name);
+    }
+
+    fn join(&'static self, name: &str) {
+        let (name, queue) = (name.to_string(), self.loops.lock().unwrap()[name].0.clone());
         thread::spawn(move || {
-            for event in queue.into_iter().take_while(|event| event.kind() != "evbus.answer") {
+            for event in &*queue {
                 // A step or the timeout may have completed the event.
                 let _ = match self.handle(&name, &event) {
                     Ok(()) if event.attr("leave").is_some() => break,
@@ -108,10 +128,9 @@ impl Driver {
                     Err(_) => event.nack(None),
                 };
             }
-            drop(sub);
+            self.unsubscribe(&name);
             println!("left\t{name}");
         });
-        Ok(())
     }
 
     /// The setting `workers` is the limit that other languages set with concurrency=.
@@ -142,10 +161,21 @@ impl Driver {
                     let open = self.open.lock().unwrap();
                     drop(self.opened.wait_while(open, |open| !open.contains(id)));
                 }
+                "interrupt" if !self.open.lock().unwrap().contains(id) => {
+                    // SAFETY: the call takes no pointer.
+                    unsafe { kill(std::process::id(), SIGINT) };
+                }
                 "fail" => return Err(format!("broken {id}").into()),
                 "reject" => return Ok(event.reject(&format!("rejected {id}"))?),
                 "postpone" => return Ok(event.postpone(Duration::from_secs(3600))?),
                 "publish" => self.bus.send(Draft::new("out").id(id), 0).map(drop)?,
+                "branch" => {
+                    let out = Draft::new("out").id(id).cause(event);
+                    self.bus.send(out.correlation("own").attr("traceparent", "own"), 0)?;
+                }
+                "correlate" => {
+                    self.bus.send(Draft::new("out").id(id).correlation(event.correlation()), 0)?;
+                }
                 "batch" => self.bus.send(Draft::new("out"), sys::EVBUS_BATCH).map(drop)?,
                 "ask" => {
                     self.bus.request(Draft::new("ask").attr("do", "reply"), PATIENCE).map(drop)?
