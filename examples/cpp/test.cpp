@@ -462,3 +462,23 @@ TEST_CASE("messages name the functions of the header")
     const auto error = error_of([] { evbus::event("plain").ack(); });
     CHECK(std::string(error.what()).rfind("ack: ", 0) == 0);
 }
+
+TEST_CASE("no error shows a password")
+{
+    for (const std::string url : {
+             "redis://user:canary@127.0.0.1:1",
+             "rediss://:canary@127.0.0.1:1",
+             "redis://127.0.0.1:1?password=canary",
+             "user:canary@127.0.0.1:1",
+             "\"redis://user:canary@127.0.0.1:1\"",
+         })
+        for (const auto &value : {url, url + '\0'})
+            for (const char *key :
+                 {"redis.url", "redis.host", "redis.username", "tls.ca.file", url.c_str()}) {
+                const auto open = [&] {
+                    evbus::bus(evbus::settings{{key, value}, {"bus.mode", "local-only"}});
+                };
+                const std::string message = error_of(open).what();
+                CHECK_MESSAGE(message.find("canary") == message.npos, message);
+            }
+}

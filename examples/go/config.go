@@ -92,7 +92,10 @@ func (c Config) with(f func(*C.evbus_config) error) error {
 		load(func() C.int { return C.evbus_config_load_env(config, nil) })
 	}
 	for key, value := range c.Settings {
-		if check(key, value) != nil { // its message would show the value, which may be a password
+		if err := check(key); err != nil {
+			return err
+		}
+		if check(value) != nil {
 			return &Error{ErrInvalid, fmt.Sprintf("the setting %q has a NUL byte", key)}
 		}
 		load(func() C.int { return C.evbus_config_set(config, text(key), text(value)) })

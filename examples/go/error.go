@@ -118,11 +118,11 @@ func ended(ctx context.Context, message string) error {
 	return ctx.Err()
 }
 
-// check refuses texts that C would cut off.
+// check refuses texts that C would cut off. Its error omits the text, which may hold a password.
 func check(texts ...string) error {
 	for _, text := range texts {
-		if strings.IndexByte(text, 0) >= 0 {
-			return &Error{ErrInvalid, "a text has a NUL byte: " + strings.ReplaceAll(text, "\x00", `\x00`)}
+		if at := strings.IndexByte(text, 0); at >= 0 {
+			return &Error{ErrInvalid, "a text has a NUL byte at offset " + strconv.Itoa(at)}
 		}
 	}
 	return nil

@@ -397,3 +397,27 @@ func TestExit(t *testing.T) {
 	go func() { _, _ = bus.Request(ctx, "a", nil) }()
 	os.Exit(0)
 }
+
+func TestNoErrorShowsAPassword(t *testing.T) {
+	for _, url := range []string{
+		"redis://user:canary@127.0.0.1:1",
+		"rediss://:canary@127.0.0.1:1",
+		"redis://127.0.0.1:1?password=canary",
+		"user:canary@127.0.0.1:1",
+		"\"redis://user:canary@127.0.0.1:1\"",
+	} {
+		for _, value := range []string{url, url + "\x00"} {
+			configs := []evbus.Config{{File: value}, {EnvPrefix: value}}
+			for _, key := range []string{"redis.url", "redis.host", "redis.username", "tls.ca.file", value} {
+				configs = append(configs, evbus.Config{Settings: map[string]string{key: value, "bus.mode": "local-only"}})
+			}
+			for _, config := range configs {
+				if bus, err := config.Open(); err == nil {
+					must(t, bus.Close())
+				} else if strings.Contains(err.Error(), "canary") {
+					t.Error(err)
+				}
+			}
+		}
+	}
+}

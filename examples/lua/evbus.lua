@@ -180,11 +180,11 @@ local function digits(number)
     return ("%.17g"):format(number)
 end
 
--- C would cut the text off at a NUL.
-local function text(value)
+-- C would cut the text off at a NUL. For a value that may hold a password, the error shows `label` instead.
+local function text(value, label)
     value = type(value) == "number" and digits(value) or tostring(value)
     if value:find("\0", 1, true) then
-        error(("a text has a NUL byte: %q"):format(value), 0)
+        error("a text has a NUL byte: " .. (label or ("%q"):format(value)), 0)
     end
     return value
 end
@@ -546,7 +546,8 @@ function evbus.open(settings)
         return failed()
     end
     for key, value in pairs(given(settings)) do
-        if lib.evbus_config_set(config, text(key), text(value)) < 0 then
+        local name = text(key, "the name of a setting")
+        if lib.evbus_config_set(config, name, text(value, "the value of " .. name)) < 0 then
             return failed()
         end
     end

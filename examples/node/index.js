@@ -345,10 +345,7 @@ class Bus {
 
   /** @type {Api['setPassword']} */
   setPassword(password) {
-    // Not text(), whose error shows the value.
-    if (typeof password !== 'string' || password.includes('\0'))
-      throw new TypeError('the password must be a string without NUL characters');
-    check(C.evbus_set_password(this.handle, password));
+    check(C.evbus_set_password(this.handle, text('the password', password)));
   }
 
   /** @type {Api['mode']} */

@@ -138,13 +138,15 @@ function takeText(address) {
 }
 
 /**
- * A string for the library, which ends at the first NUL.
+ * A string for the library, which ends at the first NUL. The error omits the value, which may hold a password.
  * @param {string} name
  * @param {unknown} value
  */
 function text(name, value) {
   if (typeof value === 'string' && !value.includes('\0')) return value;
-  throw new TypeError(`${name} must be a string without NUL characters, not ${inspect(value)}`);
+  const type = Object.prototype.toString.call(value).slice('[object '.length, -1);
+  const problem = typeof value === 'string' ? '' : `, not a value of type ${type}`;
+  throw new TypeError(`${name} must be a string without NUL characters${problem}`);
 }
 
 /**

@@ -20,7 +20,8 @@ const calls = { running: new Set(), endedEarly: 0 };
 function realServer(get) {
   if (get('bus.mode') === 'local-only' || get('redis.path').startsWith('memory://')) return undefined;
   const address = get('cluster.nodes') || get('sentinel.hosts') || get('redis.path');
-  return address || `${get('redis.host')}:${get('redis.port')}`;
+  // A URL without a scheme passes for the path of a socket.
+  return address.replace(/.*@/s, '****@') || `${get('redis.host')}:${get('redis.port')}`;
 }
 
 /** @param {string} server */

@@ -78,7 +78,7 @@ describe("a bus without Redis", function()
         local own = assert(evbus.open({ ["correlation.inherit"] = "yes" }))
         local inputs, outputs, loops = assert(own:subscribe("in")), assert(own:subscribe("out")), {}
         for i = 1, 2 do
-            assert(own:publish("in", nil, { id = i }))
+            assert(own:publish("in", nil, { correlation = i }))
             loops[i] = coroutine.wrap(function()
                 for _ in inputs:events(0) do
                     coroutine.yield()
@@ -132,6 +132,33 @@ describe("a bus without Redis", function()
         assert.has_error(function() tasks:run(0) end, "interrupted!")
         assert.is_true(tasks:run(PATIENCE))
         assert.are.equal(2, calls)
+    end)
+
+    it("shows no password in its errors", function()
+        local function check(settings)
+            local _, result, message = pcall(evbus.open, settings)
+            if type(result) == "table" then
+                result:close(0)
+            else
+                assert.not_matches("canary", result or message)
+            end
+        end
+        for _, url in ipairs({
+            "redis://user:canary@127.0.0.1:1",
+            "rediss://:canary@127.0.0.1:1",
+            "redis://127.0.0.1:1?password=canary",
+            "user:canary@127.0.0.1:1",
+            "\"redis://user:canary@127.0.0.1:1\"",
+        }) do
+            check(url)
+            check({ url })
+            for _, value in ipairs({ url, url .. "\0" }) do
+                check({ [value] = "" })
+                for _, key in ipairs({ "redis.url", "redis.host", "redis.username", "tls.ca.file" }) do
+                    check({ ["bus.mode"] = "local-only", ["log.stderr"] = "no", [key] = value })
+                end
+            end
+        end
     end)
 
     it("names no C function in its messages", function()

@@ -179,7 +179,7 @@ class String:
     @classmethod
     def from_param(cls, text: Optional[str]) -> c_char_p:
         if text is not None and "\0" in text:
-            raise ValueError(f"{text!r} has a NUL character")
+            raise ValueError("the string has a NUL character")  # it may hold a password
         return c_char_p(None if text is None else text.encode())
 
 

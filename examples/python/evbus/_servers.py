@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import warnings
 import weakref
 from typing import Callable, Optional
@@ -18,6 +19,7 @@ def real_server(get: Callable[[str], str]) -> Optional[str]:
     if get("bus.mode") == "local-only" or get("redis.path").startswith("memory://"):
         return None
     address = get("cluster.nodes") or get("sentinel.hosts") or get("redis.path")
+    address = re.sub(".*@", "****@", address)  # a URL without a scheme passes for the path of a socket
     return address or f"{get('redis.host')}:{get('redis.port')}"
 
 

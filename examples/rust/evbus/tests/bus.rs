@@ -393,3 +393,22 @@ fn a_loop_skips_final_answers_and_ends_with_the_last_subscription() -> Result<()
     assert_eq!(kinds, ["evbus.answer", "job"]);
     Ok(())
 }
+
+#[test]
+fn no_error_shows_a_password() {
+    for url in [
+        "redis://user:canary@127.0.0.1:1",
+        "rediss://:canary@127.0.0.1:1",
+        "redis://127.0.0.1:1?password=canary",
+        "user:canary@127.0.0.1:1",
+        "\"redis://user:canary@127.0.0.1:1\"",
+    ] {
+        for value in [url, &format!("{url}\0")] {
+            for key in ["redis.url", "redis.host", "redis.username", "tls.ca.file", url] {
+                let message =
+                    format!("{:?}", Bus::open([(key, value), ("bus.mode", "local-only")]).err());
+                assert!(!message.contains("canary"), "{message}");
+            }
+        }
+    }
+}
