@@ -328,7 +328,7 @@ int evbus_queue_fd(evbus_queue *queue);
 /* The same for runtimes that read and close what they poll: the caller's own. When it is readable,
  * read it, then take events until there are none. Its end of file: the queue was freed. */
 int evbus_queue_fd_dup(evbus_queue *queue);
-/* name: "queued", "peak", "dropped" or "slow" */
+/* name: "queued", "peak", "dropped", "slow" or "subscriptions" */
 int64_t evbus_queue_stat(const evbus_queue *queue, const char *name);
 /* Ends the queue's subscriptions, whose handles must still be released. */
 void evbus_queue_free(evbus_queue *queue);
