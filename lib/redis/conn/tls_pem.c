@@ -9,6 +9,7 @@
 #include <openssl/err.h>
 #include <openssl/pkcs12.h>
 #include <openssl/ssl.h>
+#include <stdio.h>
 #include <unistd.h>
 
 enum { FIRST_BYTES = 16 << 10, MAX_BYTES = 256 << 20 };
@@ -76,9 +77,15 @@ static bool contains(const struct evb_pem *pem, const char *text)
     return memmem(pem->bytes, pem->length, text, strlen(text)) != NULL;
 }
 
+/* openssl(1) empties its output first, so that must be neither the input nor another key. */
 static int fail_with_command(const struct evb_pem *pem, const char *format, const char *command,
-                             const char *output)
+                             const char *stem)
 {
+    char output[40];
+    int number = 0;
+    do
+        snprintf(output, sizeof output, "%s-converted-%d.pem", stem, ++number);
+    while (strstr(pem->path, output) || access(output, F_OK) == 0);
     return evb_fail(EVBUS_ETLS,
                     "%s: %s is %s, but must be unencrypted PEM; convert it with: "
                     "openssl %s -in '%s' -out %s",
@@ -88,9 +95,9 @@ static int fail_with_command(const struct evb_pem *pem, const char *format, cons
 /* For a file without the wanted PEM contents. A client's certificate file may also hold its key. */
 static int fail_format(const struct evb_pem *pem, enum wanted wanted)
 {
-    static const char *const outputs[] = {[CA] = "ca.pem", [CERT] = "cert.pem", [KEY] = "key.pem"};
+    static const char *const outputs[] = {[CA] = "ca", [CERT] = "cert", [KEY] = "key"};
     if (is_der(pem, ASN1_ITEM_rptr(PKCS12)))
-        return fail_with_command(pem, "a PKCS#12 file",
+        return fail_with_command(pem, "a PKCS#12 file (an old one needs openssl's -legacy)",
                                  wanted == CA ? "pkcs12 -nokeys" : "pkcs12 -nodes",
                                  outputs[wanted]);
     if (wanted != KEY && is_der(pem, ASN1_ITEM_rptr(X509)))

@@ -57,8 +57,8 @@ START_TEST(error_names_the_format_and_its_conversion)
     cert_make("own", (struct cert_wish){.name = "own"});
     ck_assert_int_eq(chdir(suite_folder()), 0);
     for (size_t i = 0; i < EVB_COUNT(cases); i++) {
-        run(cases[i].command, "-out 'my file'");
-        ck_assert_int_eq(load(cases[i].file, "my file"), EVBUS_ETLS);
+        run(cases[i].command, "-out key.pem");
+        ck_assert_int_eq(load(cases[i].file, "key.pem"), EVBUS_ETLS);
         snprintf(error, sizeof error, "%s", evbus_last_error());
         ck_assert_msg(strstr(error, cases[i].format) && strstr(error, "openssl "), "%s", error);
         run(strstr(error, "openssl "), "-passin pass:word");
