@@ -31,6 +31,7 @@ struct evb_run { /* what local/shortage.c knows of one delivery, or of one pull 
     /* atomic */
     _Atomic int64_t began_us;      /* monotonic; 0: not begun */
     _Atomic int64_t lacked_us;     /* monotonic: when it first lacked room; 0: it has not */
+    _Atomic int64_t output_us;     /* monotonic: its first follow-up, if it is counted; else 0 */
     _Atomic int64_t pending, peak; /* the outbox share of its unsent follow-ups, and the largest */
     _Atomic int64_t fullest;       /* the largest share that was taken where it keeps a tally */
     atomic_bool is_disturbed;      /* by an outage or waiting workers, so it proves nothing */

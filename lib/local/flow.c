@@ -57,6 +57,13 @@ void evb_flow_begin_turn(struct evb_flow *flow, int64_t work_ms)
         flow->post(flow);
 }
 
+void evb_flow_shorten_turn(struct evb_flow *flow, int64_t output, int64_t held_ms)
+{
+    bool is_typical = 2 * output >= atomic_load(&flow->call_share);
+    if (is_typical && held_ms < atomic_load(&flow->work_ms))
+        atomic_store(&flow->work_ms, held_ms);
+}
+
 void evb_flow_keep_turn(struct evb_flow *flow)
 {
     if (atomic_load(&flow->turn_ms) < evb_clock_mono_ms() + evb_flow_turn_length_ms(flow))

@@ -107,10 +107,9 @@ struct evb_flow {
     /* atomic: the limit on concurrency */
     _Atomic int64_t call_share; /* the share of the room that each call gets; 0: no limit */
     _Atomic enum evb_limit_cause limit_cause;
-    atomic_int calls, ignored; /* that are running; those that the limit no longer counts */
-    _Atomic int64_t turn_ms;   /* monotonic: when all running calls become `ignored`; 0: never */
-    _Atomic int64_t
-        work_ms; /* how long the last run that is repeated worked before it lacked room */
+    atomic_int calls, ignored;   /* that are running; those that the limit no longer counts */
+    _Atomic int64_t turn_ms;     /* monotonic: when all running calls become `ignored`; 0: never */
+    _Atomic int64_t work_ms;     /* the part of a call that a turn must cover */
     _Atomic int64_t largest_use; /* the most room that a successful call has used under the limit */
 
     /* atomic; see shortage.c */
@@ -160,6 +159,9 @@ void evb_flow_resume(struct evb_flow *flow);
 int64_t evb_flow_turn_length_ms(const struct evb_flow *flow);
 /* `work_ms`: how long the call is known to take, or 0. */
 void evb_flow_begin_turn(struct evb_flow *flow, int64_t work_ms);
+/* A successful call has held this share of the outbox for `held_ms`. Like calls that start further
+ * apart do not meet there, however long they work first. */
+void evb_flow_shorten_turn(struct evb_flow *flow, int64_t output, int64_t held_ms);
 void evb_flow_keep_turn(struct evb_flow *flow); /* extends it to a whole turn from now */
 /* The same for a running call, which counts towards the limit again if its turn had ended. */
 void evb_flow_regain_turn(struct evb_flow *flow);

@@ -1,6 +1,7 @@
 /* follow_up.c - counts the follow-ups of inputs, and completes the inputs that wait for them. */
 #include "local/follow_up.h"
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/drop.h"
 #include "base/err_assert.h"
 #include "base/fork.h"
@@ -134,6 +135,10 @@ static void note_call(const struct evb_input *input)
 {
     const struct evb_input *batch = atomic_load(&input->batch);
     const struct evb_input *call = batch && atomic_load(&batch->output) ? batch : input;
+    int64_t output_us = atomic_load(&call->run.output_us);
+    if (output_us && is_clear(call))
+        evb_flow_shorten_turn(evb_flow_of(input), atomic_load(&call->output),
+                              (evb_clock_mono_us() - output_us) / 1000);
     evb_flow_note_call(evb_flow_of(input), atomic_load(&call->output),
                        atomic_load(&call->overflowed));
 }
@@ -203,6 +208,8 @@ void evb_input_cancel(struct evb_input *input)
 
 void evb_input_add(struct evb_input *input, int64_t share, bool awaited)
 {
+    if (atomic_load(&input->run.is_counted) && !atomic_load(&input->run.output_us))
+        atomic_store(&input->run.output_us, evb_clock_mono_us());
     if (atomic_load(&input->output) <= EVB_WHOLE_OUTBOX) /* it only matters up to there */
         atomic_fetch_add(&input->output, share);
     int64_t pending = atomic_fetch_add(&input->run.pending, share) + share;

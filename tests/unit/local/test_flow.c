@@ -455,6 +455,29 @@ START_TEST(waiting_call_counts_again_after_its_turn_has_ended)
 }
 END_TEST
 
+/* Returns the length of a turn after a call that works for a second, and then holds the outbox. */
+static int64_t succeed_with_output(int64_t share, int held_ms)
+{
+    start_next();
+    struct job *job = world.running[--world.running_count];
+    world.tick += 1000 / TICK_MS;
+    evb_input_add(job->event->input, share, false);
+    world.tick += held_ms / TICK_MS;
+    evb_flow_release(world.flow, share);
+    end_run(job, EVB_ANSWER_HANDLED);
+    return evb_flow_turn_length_ms(world.flow);
+}
+
+START_TEST(turn_shrinks_to_the_time_in_the_outbox)
+{
+    world.sub->lanes->width = 2;
+    refuse_after(1000 / TICK_MS);
+    ck_assert_int_eq(succeed_with_output(EVB_WHOLE_OUTBOX / 100, 10), 2250);
+    ck_assert_int_eq(succeed_with_output(EVB_WHOLE_OUTBOX / 4 * 3, 2000), 2250);
+    ck_assert_int_eq(succeed_with_output(EVB_WHOLE_OUTBOX / 4 * 3, 10), 270);
+}
+END_TEST
+
 START_TEST(limit_doubles_while_the_output_fits)
 {
     static const int limits[] = {1, 2, 4, 4};
@@ -485,6 +508,7 @@ int main(void)
     tcase_add_test(runs, recent_oversized_inputs_are_remembered_after_many_others);
     tcase_add_loop_test(runs, silent_call_holds_up_others_for_30_seconds_at_most, 0, 4);
     tcase_add_test(runs, waiting_call_counts_again_after_its_turn_has_ended);
+    tcase_add_test(runs, turn_shrinks_to_the_time_in_the_outbox);
     tcase_add_test(runs, limit_doubles_while_the_output_fits);
     return unit_run(suite);
 }
