@@ -315,7 +315,9 @@ void evb_ahead_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user)
     pthread_mutex_unlock(&lock);
 }
 
-void evb_ahead_try_each(void (*fn)(struct evb_ahead *ahead))
+/* The priority puts it after the destructors of a program that contains the library. The lock may
+ * never be released by then. */
+__attribute__((destructor(101))) static void notify_of_exit(void)
 {
     enum { ATTEMPTS = 100 };
     for (int attempt = 1; pthread_mutex_trylock(&lock) != 0; attempt++) {
@@ -324,7 +326,8 @@ void evb_ahead_try_each(void (*fn)(struct evb_ahead *ahead))
         sched_yield();
     }
     EVB_LIST_EACH(&buses, node)
-        fn(bus_of(node));
+        if (bus_of(node)->at_exit)
+            bus_of(node)->at_exit(bus_of(node));
     pthread_mutex_unlock(&lock);
 }
 

@@ -510,8 +510,31 @@ static void on_pause_over(void *bus)
     evb_bus_close_again(bus);
 }
 
+/* Calls no log function of the program, whose state may have been destroyed. */
+static void report_unclosed(struct evb_ahead *ahead)
+{
+    struct evbus *bus = evb_container(ahead, struct evbus, ahead);
+    evb_notices_flush(bus);
+    if (!bus->wants_redis || evb_url_is_memory(evb_config_text(bus->config, EVB_CFG_REDIS_PATH)))
+        return;
+    long long lost = count_unsaved(bus);
+    if (lost <= 0)
+        return;
+    char text[EVB_LOG_LINE];
+    snprintf(text, sizeof text,
+             "%lld %s unconfirmed when the process exited, and may not have reached Redis: let "
+             "evbus_close() finish before exiting",
+             lost, evb_plural(lost, "event was", "events were"));
+    const struct evb_log_target *target = atomic_load(&bus->log.target);
+    if (target && target->fn == evb_log_print)
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", text);
+    else
+        evb_log_last_resort(&bus->log, text);
+}
+
 int evb_closing_init(struct evbus *bus)
 {
+    bus->ahead.at_exit = report_unclosed;
     bus->closing.job.run = steps_job;
     return evb_timer_init(&bus->closing.timer, &bus->loop, on_pause_over, bus);
 }
@@ -684,35 +707,6 @@ void evb_bus_exit(struct evbus *bus, int timeout_ms)
     if (evb_bus_post(bus, &bus->exit_job))
         evbus_close(bus, EXIT_MS);
     evb_drops_flush(bus); /* a handler may be holding the loop */
-}
-
-/* Calls no log function of the program, whose state may have been destroyed. */
-static void report_unclosed(struct evb_ahead *ahead)
-{
-    struct evbus *bus = evb_container(ahead, struct evbus, ahead);
-    if (bus->notices) /* another thread may be opening the bus */
-        evb_notices_flush(bus);
-    if (!bus->wants_redis || evb_url_is_memory(evb_config_text(bus->config, EVB_CFG_REDIS_PATH)))
-        return;
-    long long lost = count_unsaved(bus);
-    if (lost <= 0)
-        return;
-    char text[EVB_LOG_LINE];
-    snprintf(text, sizeof text,
-             "%lld %s unconfirmed when the process exited, and may not have reached Redis: let "
-             "evbus_close() finish before exiting",
-             lost, evb_plural(lost, "event was", "events were"));
-    const struct evb_log_target *target = atomic_load(&bus->log.target);
-    if (target && target->fn == evb_log_print)
-        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s", text);
-    else
-        evb_log_last_resort(&bus->log, text);
-}
-
-/* The priority puts it after the destructors of a program that contains the library. */
-__attribute__((destructor(101))) static void report_at_exit(void)
-{
-    evb_ahead_try_each(report_unclosed);
 }
 
 void evb_bus_teardown(struct evbus *bus)

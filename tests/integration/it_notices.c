@@ -104,6 +104,8 @@ static int run_row(const struct row *row)
     if (row->steps & SET_PASSWORD)
         is_good = is_good && evbus_set_password(bus, "pw") == 0 &&
                   evbus_wait_connected(bus, PATIENCE_MS) == 0;
+    if (row->steps == PASS_TIME) /* a subscription is confirmed before the handshake ends */
+        is_good = is_good && evbus_wait_connected(bus, PATIENCE_MS) == 0;
     if (row->steps & PASS_TIME)
         is_good = is_good && pass_time();
     if (row->steps & STAY)
