@@ -830,6 +830,24 @@ function Subscription:next(timeout)
     return event
 end
 
+-- Whether the value is the iterator, or a function that wraps it.
+local function refers_to(value, iterator)
+    if type(value) ~= "function" then
+        return false
+    end
+    for index = 1, debug.getinfo(value, "u").nups do
+        if rawequal(select(2, debug.getupvalue(value, index)), iterator) then
+            return true
+        end
+    end
+    return value == iterator
+end
+
+local function has_died(loop)
+    local owner = loop.owner[1]
+    return loop.is_in_coroutine and (not owner or coroutine.status(owner) == "dead")
+end
+
 -- Whether another coroutine is still inside the loop. Lua does not report a `break`, but it ends the scope of the
 -- loop's hidden variable, which holds the iterator. Coroutines cannot inspect the main thread.
 local function runs_elsewhere(loop)
@@ -840,7 +858,7 @@ local function runs_elsewhere(loop)
     local level, index = 0, 1
     while debug.getinfo(owner, level, "l") do
         local name, value = debug.getlocal(owner, level, index)
-        if rawequal(value, loop.iterator) then
+        if refers_to(value, loop.iterator) then
             return true
         elseif name then
             index = index + 1
@@ -851,12 +869,16 @@ local function runs_elsewhere(loop)
     return false
 end
 
--- Completes the events at which loops were left. With the end of the subscription, `all` loops are.
-local function leave_loops(subscription, all)
+local function was_left(loop)
+    return not runs_elsewhere(loop)
+end
+
+-- Has the events of the selected loops redelivered, or without `selects`, those of all loops.
+local function leave_loops(subscription, selects)
     for loop, event in pairs(subscription.loops) do
-        if all or not runs_elsewhere(loop) then
+        if not selects or selects(loop) then
             subscription.loops[loop] = nil
-            if subscription.leaving_fails then
+            if subscription.leaving_fails and was_left(loop) then
                 event:nack()
             else
                 lib.evbus_event_return(event.raw)
@@ -869,20 +891,24 @@ jit.off(leave_loops) -- as for the other loops with pairs()
 --- For loops that end when no event comes in time: for event in subscription:events(timeout) do ... end
 -- With group or retries, an event is handled when its loop continues, and several coroutines may each run a loop. If a
 -- loop is left, the next call of events() or close() has its event redelivered; in a group, or with retries above 0,
--- that is a failed attempt.
+-- that is a failed attempt. If its coroutine has ended, the next step of any other loop does the same.
 function Subscription:events(timeout)
-    leave_loops(self)
+    leave_loops(self, was_left)
     local loop = { owner = setmetatable({}, { __mode = "v" }) }
     function loop.iterator()
         if self.loops[loop] then
             self.loops[loop]:ack()
             self.loops[loop] = nil
         end
+        if next(self.loops) then
+            leave_loops(self, has_died)
+        end
         local event, message, code = self:next(timeout)
         if not event and code ~= "ETIMEDOUT" and code ~= "ECLOSED" then
             error(message, 0)
         elseif self.in_group or self.retries_in_place then
             self.loops[loop], loop.owner[1] = event, coroutine.running()
+            loop.is_in_coroutine = loop.owner[1] ~= nil
         end
         return event
     end
@@ -903,7 +929,7 @@ end
 
 --- Ends the subscription, and the loops and calls that wait for it. The group gets back what was not handled.
 function Subscription:close()
-    leave_loops(self, true)
+    leave_loops(self)
     release(lib.evbus_unsubscribe, self.raw)
     release(lib.evbus_queue_free, self.queue)
     self.raw, self.queue, self.ended, self.latest, self.unfinished = nil, nil, true, {}, {}

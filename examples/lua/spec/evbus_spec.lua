@@ -308,6 +308,31 @@ describe("with Redis", function()
         assert(bus:close())
     end)
 
+    it("a running loop takes over the job of a coroutine that has failed, but not before", function()
+        local bus = open("crew")
+        local jobs = assert(bus:subscribe("crash", { group = "crew", from = "all" }))
+        local function wrapped()
+            local iterator = jobs:events(PATIENCE)
+            return function() return iterator() end
+        end
+        local first = coroutine.create(function()
+            for job in wrapped() do
+                assert(job.data ~= coroutine.yield(), "an expected failure")
+            end
+        end)
+        assert(bus:publish("crash", 1))
+        assert(coroutine.resume(first))
+        local survivor = jobs:events(PATIENCE)
+        assert(bus:publish("crash", 2))
+        assert(coroutine.resume(first))
+        assert.is_false(coroutine.resume(first, 2))
+        local job = survivor()
+        assert.are.same({ 2, 2 }, { job.data, job.attempt })
+        assert.are.equal(1, jobs:stat("failed"))
+        jobs:close()
+        assert(bus:close())
+    end)
+
     it("a new loop takes over the job at which another coroutine has left its loop", function()
         local bus = open("crew")
         local jobs = assert(bus:subscribe("left", { group = "crew", from = "all" }))
