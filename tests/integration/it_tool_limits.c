@@ -1,6 +1,7 @@
 /* it_tool_limits.c - what the tools report when Redis is full, a group refuses events, the history
  * is trimmed or a process is paused. */
 #include "fixtures/gateway.h"
+#include <sys/stat.h>
 
 enum { WAIT_MS = 30000 };
 
@@ -50,6 +51,36 @@ START_TEST(pub_names_unanswered_lines)
     struct program *tool = shell("seq 9 | evbus pub -l -X outbox.events=3 job");
     program_expect_err(tool, "stopped at line 4: nothing after line 3 was published");
     expect_end(tool, 27, "lines 1-3: ");
+}
+END_TEST
+
+static void publish_lines(FILE *input, int count, int stored)
+{
+    while (count-- > 0)
+        fputs("1\n", input);
+    fflush(input);
+    struct wait wait = wait_for(WAIT_MS);
+    while (server_command(server, "XLEN evbus:history:{0}") < stored)
+        ck_assert_msg(wait_more(&wait), "the lines are not stored");
+}
+
+START_TEST(pub_reports_events_that_redis_forgot)
+{
+    char path[120], command[300];
+    snprintf(path, sizeof path, "%s/lines", server->folder);
+    ck_assert_int_eq(mkfifo(path, 0600), 0);
+    snprintf(command, sizeof command,
+             "evbus pub -W 60 -l -X failover.window=60s -X outbox.events=10 job <%s", path);
+    struct program *tool = shell(command);
+    FILE *input = fopen(path, "we");
+    publish_lines(input, 5, 5);
+    ck_assert_int_eq(server_command(server, "SAVE"), 0);
+    publish_lines(input, 50, 55);
+    server_kill(server);
+    server_run(server);
+    publish_lines(input, 1, 6);
+    fclose(input);
+    expect_end(tool, 1, "Redis has lost up to ");
 }
 END_TEST
 
@@ -108,6 +139,7 @@ int main(int argc, char **argv)
     add(suite, "refused_lines", pub_names_refused_lines);
     add(suite, "follow_ups", pub_names_unconfirmed_follow_ups);
     suite_realtime(add(suite, "unanswered_lines", pub_names_unanswered_lines));
+    add(suite, "rollback", pub_reports_events_that_redis_forgot);
     add(suite, "bench_memory", bench_keeps_little_in_redis);
     add(suite, "bench_ends", bench_ends_when_redis_is_full);
     add(suite, "trimmed_event", jobs_names_the_holder_of_a_trimmed_event);

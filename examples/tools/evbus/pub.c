@@ -517,6 +517,19 @@ static void count_lost_follow_ups(struct pub *pub)
     pub->lost = lost > pub->lost ? lost : pub->lost;
 }
 
+/* As for a flush, the loss is a failure only where failover.window applies. */
+static void report_rollback(struct pub *pub)
+{
+    int64_t events = evbus_stat(pub->bus, "rolled_back");
+    if (events <= 0)
+        return;
+    cli_error("Redis has lost up to %" PRId64 " of the events that it had confirmed: use -X "
+              "publish.replicas=1 for failovers, and appendfsync always for crashes",
+              events);
+    if (evbus_flush(pub->bus, 0) == EVBUS_EREMOTE)
+        pub->status = CLI_ERROR;
+}
+
 static int finish(struct pub *pub, int status)
 {
     if (status == CLI_OK)
@@ -524,6 +537,7 @@ static int finish(struct pub *pub, int status)
     progress_end();
     if (status == CLI_OK && pub->publish_flags & EVBUS_FOLLOW_UP)
         count_lost_follow_ups(pub);
+    report_rollback(pub);
     evbus_close(pub->bus, 0);
     evbus_free(pub->bus); /* after it no report runs */
     if (pub->publish_flags & EVBUS_FOLLOW_UP && (status != CLI_OK || pub->lost > 0))

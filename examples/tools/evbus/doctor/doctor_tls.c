@@ -198,8 +198,8 @@ static const struct {
     int reason; /* of ERR_LIB_SSL */
     const char *remedy;
 } alerts[] = {
-    {SSL_R_WRONG_VERSION_NUMBER,
-     "This port does not use TLS: use 'tls-port' of redis.conf, or redis:// instead of rediss://"},
+    {SSL_R_WRONG_VERSION_NUMBER, "This port does not use TLS: use 'tls-port' of redis.conf, or "
+                                 "redis:// instead of rediss:// and tls.enabled=no"},
     {SSL_R_UNSUPPORTED_PROTOCOL, "Allow a newer version with 'tls-protocols' in redis.conf"},
     {SSL_R_TLSV1_ALERT_PROTOCOL_VERSION,
      "Allow a newer version with 'tls-protocols' in redis.conf, or set tls.min.version=1.2"},
@@ -212,7 +212,8 @@ static const struct {
 static void say_failure(struct doctor *doctor, int error)
 {
     unsigned long code = ERR_peek_last_error();
-    const char *remedy = "If this port does not use TLS, use redis:// instead of rediss://";
+    const char *remedy =
+        "If this port does not use TLS, use redis:// instead of rediss:// and tls.enabled=no";
     const char *why = code ? ERR_reason_error_string(code) : NULL;
     bool late = error == EAGAIN || error == EWOULDBLOCK;
     if (ERR_GET_REASON(code) == SSL_R_UNEXPECTED_EOF_WHILE_READING)
