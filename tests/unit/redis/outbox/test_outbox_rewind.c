@@ -218,7 +218,7 @@ static void follow(struct evb_item *item, struct event *event, int sub)
     item->input = event->input = &inputs[sub];
     item->awaited = true;
     atomic_fetch_add(&account.follow_ups, 1);
-    evb_input_add(item->input, 0, true);
+    evb_input_add(item->input, evb_account_share(&account, item->size), true);
 }
 
 static void publish(void)
