@@ -15,6 +15,7 @@
 
 enum {
     JOBS_A_ROUND = 4096,
+    BURST_JOBS = 8,     /* more than a single event, job or request posts */
     ROUNDS_A_TURN = 16, /* then sockets and timers get their turn */
     LATE_MS = 20,       /* or when so much time has gone, if a job asks */
     QUICK_US = 50,      /* a sleep so short cost whoever ended it more than it was worth */
@@ -57,15 +58,17 @@ static bool take_inbox(struct evb_loop *loop)
     return loop->pending != NULL;
 }
 
-/* True: something was written to Redis. */
+/* True: a burst was written to Redis. After a single event, a yield would delay the reply for as
+ * long as another thread uses the core. */
 static bool run_jobs(struct evb_loop *loop)
 {
-    for (int n = 0; n < JOBS_A_ROUND && !loop->late && (loop->pending || take_inbox(loop)); n++) {
+    int n = 0;
+    for (; n < JOBS_A_ROUND && !loop->late && (loop->pending || take_inbox(loop)); n++) {
         struct evb_job *job = loop->pending;
         loop->pending = job->next;
         job->run(job);
     }
-    return loop->idle && loop->idle(loop->user);
+    return loop->idle && loop->idle(loop->user) && n >= BURST_JOBS;
 }
 
 /* Under load the loop does not sleep between two events: waking it costs a publisher microseconds.
@@ -93,8 +96,8 @@ static bool linger(struct evb_loop *loop)
 static void run_rounds(struct evb_loop *loop)
 {
     for (int n = 0; n < ROUNDS_A_TURN; n++) {
-        bool wrote = run_jobs(loop);
-        if (wrote && !evb_loop_has_rest(loop))
+        bool wrote_burst = run_jobs(loop);
+        if (wrote_burst && !evb_loop_has_rest(loop))
             sched_yield();
         if (loop->late || (!evb_loop_has_rest(loop) && !linger(loop)))
             return;
