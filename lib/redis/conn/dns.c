@@ -204,12 +204,17 @@ static int lookup_start(struct evb_lookup *lookup)
     size_t default_bytes = 0;
     pthread_attr_getstacksize(&attributes, &default_bytes);
     pthread_attr_setstacksize(&attributes, default_bytes + STACK_BYTES);
+    /* The lock keeps the thread alive until it is detached. If the process exited in between, the
+     * thread sanitizer would report a leak. A thread that starts detached cannot be named safely. */
+    pthread_mutex_lock(&lookup->lock);
     rc = evb_thread_start(&thread, &attributes, "evbus-resolver", lookup_main, lookup);
-    pthread_attr_destroy(&attributes);
-    if (rc == 0 && evb_pin_is_too_late())
-        pthread_join(thread, NULL); /* it must not outlive the plugin's destructor */
-    else if (rc == 0)
+    bool is_unloading = evb_pin_is_too_late();
+    if (rc == 0 && !is_unloading)
         pthread_detach(thread);
+    pthread_mutex_unlock(&lookup->lock);
+    pthread_attr_destroy(&attributes);
+    if (rc == 0 && is_unloading)
+        pthread_join(thread, NULL); /* it must not outlive the plugin's destructor */
     return rc;
 }
 
