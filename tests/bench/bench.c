@@ -134,7 +134,7 @@ static void print_row(struct suite *suite, size_t index)
 {
     const struct bench_row *row = &bench_rows[index];
     if (suite->use[index] == ROW_FAILED) {
-        printf("%-20s %-47s FAILED\n", row->name, row->title);
+        printf("%-28s %-47s FAILED\n", row->name, row->title);
         json_row(row, NULL);
         suite->failed++;
     } else if (suite->use[index] == ROW_ON) {

@@ -1,9 +1,9 @@
 # The programs of the suite. A peer whose library is missing is not built, and the suite says so.
 BENCH_CFLAGS = $(STD) $(WARN) $(HARDEN) -Iinclude $(PKG_CFLAGS) $(BENCH_PEER_CFLAGS) $(CFLAGS)
 BENCH_PEERS = $(shell $(PKG_CONFIG) --exists gobject-2.0 && echo peer_gsignal; \
-	$(PKG_CONFIG) --exists libnats && echo traffic_nats; \
-	command -v npm >/dev/null && echo bullmq/traffic.mjs)
-BENCH := bench local wire peer_raw peer_hiredis traffic_evbus traffic_redis feeder receivers.ok
+	$(PKG_CONFIG) --exists libnats && echo traffic_nats latency_nats)
+BENCH := bench local wire peer_raw peer_hiredis traffic_evbus traffic_redis latency_evbus latency_hiredis stored \
+	feeder receivers.ok
 BENCH_NPM = bullmq@6.9.0 $(filter ioredis@%,$(BESIDE_NPM))
 
 $(B)/tests/bench/%.o: tests/bench/%.c $(COMPILE_SETTINGS) $(call setting_files,LDFLAGS) | $(B)/deps.ok
@@ -11,7 +11,7 @@ $(B)/tests/bench/%.o: tests/bench/%.c $(COMPILE_SETTINGS) $(call setting_files,L
 	$(call say,CC,$<)$(CC) $(BENCH_CFLAGS) -MMD -MP -c $< -o $@
 
 $(B)/tests/bench/peer_gsignal.o: BENCH_PEER_CFLAGS = $(shell $(PKG_CONFIG) --cflags gobject-2.0)
-$(B)/tests/bench/traffic_nats.o: BENCH_PEER_CFLAGS = $(shell $(PKG_CONFIG) --cflags libnats)
+$(B)/tests/bench/traffic_nats.o $(B)/tests/bench/latency_nats.o: BENCH_PEER_CFLAGS = $(shell $(PKG_CONFIG) --cflags libnats)
 
 # It looks inside the library.
 $(B)/tests/bench/count.o: BENCH_PEER_CFLAGS = -iquote lib
@@ -33,22 +33,20 @@ $(B)/bench/peer_gsignal: $(call bench_objects,peer_gsignal)
 $(B)/bench/traffic_evbus: $(call bench_objects,traffic_evbus traffic delay resp) $(OBJ)
 $(B)/bench/traffic_redis: $(call bench_objects,traffic_redis traffic resp)
 $(B)/bench/traffic_nats: $(call bench_objects,traffic_nats traffic delay resp)
+$(B)/bench/latency_evbus: $(call bench_objects,latency_evbus latency resp) $(OBJ)
+$(B)/bench/latency_hiredis: $(call bench_objects,latency_hiredis latency resp)
+$(B)/bench/latency_nats: $(call bench_objects,latency_nats latency)
+$(B)/bench/stored: $(call bench_objects,stored resp) $(OBJ)
 
 $(B)/bench/bench: BENCH_LIBS = -lm
-$(addprefix $(B)/bench/,local wire count commands feeder traffic_evbus): BENCH_LIBS = $(PKG_LIBS)
-$(B)/bench/peer_hiredis $(B)/bench/traffic_redis: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs hiredis libevent)
+$(addprefix $(B)/bench/,local wire count commands feeder traffic_evbus latency_evbus stored): BENCH_LIBS = $(PKG_LIBS)
+$(addprefix $(B)/bench/,peer_hiredis traffic_redis latency_hiredis): BENCH_LIBS = $(shell $(PKG_CONFIG) --libs hiredis libevent)
 $(B)/bench/peer_gsignal: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs gobject-2.0)
-$(B)/bench/traffic_nats: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs libnats)
-
-$(B)/bench/bullmq/traffic.mjs: tests/bench/traffic_bullmq.mjs tests/bench/bench.mk
-	@mkdir -p $(@D)
-	$(call say,GEN)npm install --prefix $(@D) --loglevel=error --no-save --no-package-lock --no-audit --no-fund \
-		--ignore-scripts $(BENCH_NPM) >/dev/null
-	@cp $< $@
+$(B)/bench/traffic_nats $(B)/bench/latency_nats: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs libnats)
 
 # The languages' tools decide what is out of date.
 $(B)/bench/receivers.ok: $(B)/bench/feeder lib
-	$(call say,GEN,$(B)/bench/receive_*)B=$(B) IOREDIS=$(filter ioredis@%,$(BESIDE_NPM)) tests/bench/receivers/build.sh
+	$(call say,GEN,$(B)/bench/receive_*)B=$(B) NPM_PEERS='$(BENCH_NPM)' tests/bench/receivers/build.sh
 
 # A make of its own, so that the peers are looked for after `make deps`.
 bench: | $(B)/deps.ok

@@ -104,7 +104,7 @@ void judge_goal(const struct bench_row *row, char out[JUDGE_GOAL])
 
 void judge_header(void)
 {
-    printf("%-20s %-47s %10s %10s %7s %15s %11s  %s\n", "row", "what", "libevbus", "peer", "ratio",
+    printf("%-28s %-47s %10s %10s %7s %15s %11s  %s\n", "row", "what", "libevbus", "peer", "ratio",
            "spread", "goal", "verdict");
 }
 
@@ -113,7 +113,7 @@ static void print_detail(const char *what, const char *unit, double ours, double
     char left[16], right[16];
     format_number(left, sizeof left, ours);
     format_number(right, sizeof right, peer);
-    printf("%22s %-45s %7s %s %7s %s\n", "", what, left, unit, right, isnan(peer) ? "" : unit);
+    printf("%30s %-45s %7s %s %7s %s\n", "", what, left, unit, right, isnan(peer) ? "" : unit);
 }
 
 void judge_line(const struct bench_row *row, const struct judge_verdict *verdict)
@@ -126,7 +126,7 @@ void judge_line(const struct bench_row *row, const struct judge_verdict *verdict
     format_number(high, sizeof high, verdict->high);
     snprintf(spread, sizeof spread, "%s..%s", low, high);
     judge_goal(row, goal);
-    printf("%-20s %-47s %10s %10s %7s %15s %11s  %s\n", row->name, row->title, ours, peer, ratio,
+    printf("%-28s %-47s %10s %10s %7s %15s %11s  %s\n", row->name, row->title, ours, peer, ratio,
            spread, goal, verdict->word);
     const double *details = verdict->details;
     if (!isnan(details[JUDGE_OUR_P99])) {

@@ -23,8 +23,13 @@ static const struct need {
     {"traffic_redis", "redis-server", "redis-server"},
     {"traffic_nats", "libnats-dev", NULL},
     {"traffic_nats", "nats-server", "nats-server"},
-    {"bullmq/traffic.mjs", "redis-server", "redis-server"},
-    {"bullmq/traffic.mjs", "npm", NULL},
+    {"node/traffic.mjs", "redis-server", "redis-server"},
+    {"node/traffic.mjs", "npm", NULL},
+    {"latency_evbus", "redis-server", "redis-server"},
+    {"latency_hiredis", "redis-server", "redis-server"},
+    {"latency_nats", "libnats-dev", NULL},
+    {"latency_nats", "nats-server", "nats-server"},
+    {"stored", "redis-server", "redis-server"},
 };
 
 #define NEEDS (sizeof needs / sizeof *needs)

@@ -33,6 +33,22 @@
         "fleet." row, what, "traffic_evbus " words, "traffic_nats " words, "ns", "k/s",            \
             GOAL_RATE_LEAST, bound                                                                 \
     }
+#define BULLMQ(row, concurrency)                                                                   \
+    {                                                                                              \
+        "bullmq." row, "jobs in Node.js, " concurrency " at a time, vs BullMQ",                    \
+            "node/traffic.mjs evbus " concurrency, "node/traffic.mjs bullmq " concurrency, "ns",   \
+            "k/s", GOAL_NONE, 0                                                                    \
+    }
+/* The median at 100 messages per second; see latency.h. */
+#define LATENCY_VS(peer, kind, core)                                                               \
+    {                                                                                              \
+        "latency." kind "." core "." peer, kind " at 100/s, " core " core, vs " peer,              \
+            "latency_evbus " kind " " core, "latency_" peer " " kind " " core, "p50_us", "us",     \
+            GOAL_NONE, 0                                                                           \
+    }
+#define LATENCY(kind)                                                                              \
+    LATENCY_VS("nats", kind, "idle"), LATENCY_VS("hiredis", kind, "idle"),                         \
+        LATENCY_VS("nats", kind, "busy"), LATENCY_VS("hiredis", kind, "busy")
 #define LARGE "types=20 size=16384"
 #define JOBS  "jobs=exact"
 
@@ -74,6 +90,15 @@ const struct bench_row bench_rows[] = {
      GOAL_VALUE_MOST, 0},
     {"idle.memory", "idle: memory over bare hiredis + libevent", "wire idle", "peer_hiredis idle",
      "kib", "KiB", GOAL_EXTRA_MOST, MIB_KIB},
+    {"stored.event", "Redis's memory for an event, vs a bare XADD", "stored event", "stored bare",
+     "bytes", "B", GOAL_NONE, 0},
+    {"stored.job", "the same for a waiting job", "stored job", "stored bare", "bytes", "B",
+     GOAL_NONE, 0},
+    LATENCY("event"),
+    LATENCY("job"),
+    LATENCY("request"),
+    BULLMQ("one", "1"),
+    BULLMQ("hundred", "100"),
     VS_NATS("nohistory", "1 type, 128 B, no history, vs core NATS", "history.enabled=no", 0, 1),
     VS_NATS("one", "1 type, 128 B, vs JetStream", "types=1", 0.8, 3),
     VS_NATS("types", "20 types in turn, 128 B, vs JetStream", "types=20", 0, 3),
@@ -85,7 +110,6 @@ const struct bench_row bench_rows[] = {
             "traffic_nats " JOBS, 1),
     TRAFFIC("jobs.redis", "jobs, exact group, vs Redis's ceiling", JOBS, "traffic_redis " JOBS,
             0.85),
-    TRAFFIC("jobs.bullmq", "jobs, exact group, vs BullMQ", JOBS, "bullmq/traffic.mjs", 0),
     /* "As fast as an exact group", less the 10 % that is noise. */
     TRAFFIC("pattern", "jobs, pattern group, vs exact group", "jobs=pattern", "traffic_evbus " JOBS,
             0.9),

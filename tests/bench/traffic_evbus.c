@@ -1,4 +1,5 @@
 /* traffic_evbus.c - libevbus, end to end, with its default settings. See traffic.h for the words. */
+#include "bus.h"
 #include "delay.h"
 #include "probe.h"
 #include "resp.h"
@@ -8,7 +9,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WAIT_MS 20000
 /* The entries in all groups' streams. A job is deleted when it is acknowledged. */
 #define COUNT_JOBS                                                                                 \
     "EVAL \"local n = 0 for _, key in ipairs(redis.call('KEYS', 'evbus:group:*')) do "             \
@@ -16,12 +16,6 @@
 
 static const struct traffic *traffic;
 static int64_t keeps; /* 1 if the history is on */
-
-static void must(int result, const char *what)
-{
-    if (result < 0)
-        probe_fail("%s: %s", what, evbus_last_error());
-}
 
 static void *open_bus(int port)
 {

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds $B/bench/receive_LANGUAGE, which takes burst|steady and evbus|peer, for each language whose tools and Redis
-# client are installed. The suite names what is missing. B is the build folder.
+# client are installed, and $B/bench/node/traffic.mjs. The suite names what is missing. B is the build folder, and
+# NPM_PEERS lists the packages to fetch.
 set -eu
 B=$(realpath "${B:-build}")
 here=$PWD/tests/bench/receivers
@@ -16,7 +17,7 @@ END
     chmod +x "$out/receive_$1"
 }
 
-rm -f "$out"/receive_{python,node,go}
+rm -f "$out"/receive_{python,node,go} "$out"/node/{traffic.mjs,node_modules/evbus}
 for python in /usr/bin/python3 python3; do
     "$python" -c 'import redis.asyncio' 2>/dev/null && wrapper python "$python" "$here/receive.py" && break
 done
@@ -24,10 +25,12 @@ done
 if command -v npm >/dev/null; then
     B=$B tests/bindings/node.sh build >/dev/null
     mkdir -p "$out/node"
-    [ -d "$out/node/node_modules/ioredis" ] || npm install --prefix "$out/node" --loglevel=error --no-save \
-        --no-package-lock --no-audit --no-fund "$IOREDIS" >/dev/null
+    # shellcheck disable=SC2086
+    npm install --prefix "$out/node" --loglevel=error --no-save --no-package-lock --no-audit --no-fund \
+        --ignore-scripts --prefer-offline $NPM_PEERS >/dev/null
     ln -sfn "$B/languages/node/evbus" "$out/node/node_modules/evbus"
     cp "$here/receive.mjs" "$out/node/"
+    cp tests/bench/traffic_node.mjs "$out/node/traffic.mjs"
     wrapper node node "$out/node/receive.mjs"
 fi
 
