@@ -27,6 +27,7 @@ enum { SANITIZED = 0, SCALE = 100, SLOWNESS = 1 };
 #endif
 
 static char folder[64];
+static SFun fixture_setup, fixture_teardown;
 
 /* Check gives a test four seconds where nothing else is said: a busy machine needs more. */
 __attribute__((constructor)) static void be_patient(void)
@@ -124,23 +125,30 @@ int suite_selects(const TTest *test)
     return !name || !strcmp(name, test->name);
 }
 
-static TCase *add_case(Suite *suite, const char *name, const TTest *test, int seconds)
+void suite_use_fixture(SFun setup, SFun teardown)
 {
-    TCase *tcase = tcase_create(name);
+    fixture_setup = setup;
+    fixture_teardown = teardown;
+}
+
+TCase *suite_add_loop(Suite *suite, const char *name, const TTest *test, int seconds, int count)
+{
+    TCase *tcase = tcase_create(name ? name : test->name);
     suite_set_timeout(tcase, seconds);
-    tcase_add_test(tcase, test);
+    tcase_add_checked_fixture(tcase, fixture_setup, fixture_teardown);
+    tcase_add_loop_test(tcase, test, 0, count);
     suite_add_tcase(suite, tcase);
     return tcase;
 }
 
-void suite_add(Suite *suite, const char *name, const TTest *test, int seconds)
+TCase *suite_add(Suite *suite, const char *name, const TTest *test, int seconds)
 {
-    add_case(suite, name, test, seconds);
+    return suite_add_loop(suite, name, test, seconds, 1);
 }
 
 void suite_add_realtime(Suite *suite, const char *name, const TTest *test, int seconds)
 {
-    suite_realtime(add_case(suite, name, test, seconds));
+    suite_realtime(suite_add(suite, name, test, seconds));
 }
 
 /* tests/run.sh counts these lines. Unbuffered, because the caller may end with _exit(). */

@@ -7,8 +7,14 @@
 #include "harness/check.h"
 #include <stdbool.h>
 
-/* One test in a case of its own, so that its time limit is its own. */
-void suite_add(Suite *suite, const char *name, const TTest *test, int seconds);
+/* One test in a case of its own, so that its time limit is its own. If `name` is NULL, the case
+ * has the name of the test function. Returns the case. */
+TCase *suite_add(Suite *suite, const char *name, const TTest *test, int seconds);
+/* The same for a test that runs `count` times, with _i from 0. */
+TCase *suite_add_loop(Suite *suite, const char *name, const TTest *test, int seconds, int count);
+/* Sets the checked fixture for later calls of suite_add(), suite_add_loop() and
+ * suite_add_realtime(). Either function may be NULL. */
+void suite_use_fixture(SFun setup, SFun teardown);
 /* In place of a case that this build leaves out: one that is reported as skipped. */
 void suite_add_skipped(Suite *suite, const char *name, const char *reason);
 /* The time limit of each test in a case. It only guards against hanging. */

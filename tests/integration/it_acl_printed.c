@@ -668,20 +668,12 @@ START_TEST(refused_hand_over_is_logged)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, size_t count)
-{
-    TCase *tcase = tcase_create(name);
-    suite_set_timeout(tcase, 60);
-    tcase_add_loop_test(tcase, test, 0, (int)count);
-    suite_add_tcase(suite, tcase);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("printed ACLs");
-    add(suite, "manual", manual_prints_only_tested_rows, 1);
-    add(suite, "rows", printed_acl_works, EVB_COUNT(rows));
-    add(suite, "refusals", refusal_names_the_missing_rule, EVB_COUNT(narrow));
-    add(suite, "hand_over", refused_hand_over_is_logged, EVB_COUNT(for_hand_over));
+    suite_add(suite, "manual", manual_prints_only_tested_rows, 60);
+    suite_add_loop(suite, "rows", printed_acl_works, 60, EVB_COUNT(rows));
+    suite_add_loop(suite, "refusals", refusal_names_the_missing_rule, 60, EVB_COUNT(narrow));
+    suite_add_loop(suite, "hand_over", refused_hand_over_is_logged, 60, EVB_COUNT(for_hand_over));
     return suite_run(suite, argc, argv);
 }

@@ -274,28 +274,20 @@ START_TEST(cluster_regains_channels_and_history)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tests = tcase_create(name);
-    suite_set_timeout(tests, 60);
-    tcase_add_checked_fixture(tests, setup, teardown);
-    tcase_add_loop_test(tests, test, 0, count);
-    suite_add_tcase(suite, tests);
-}
-
 int main(int argc, char **argv)
 {
     ping_timeout_ms = suite_stretched(300);
     Suite *suite = suite_create("restored permissions");
-    add(suite, "brief", events_wait_for_a_brief_denial, 3);
-    add(suite, "lasting", events_are_published_after_a_lasting_denial, 1);
-    add(suite, "never", user_that_never_could_store_neither_waits_nor_reconnects, 1);
-    add(suite, "running", unstored_events_are_reported_to_a_running_reader, 3);
-    add(suite, "stopped", unstored_events_are_reported_to_a_stopped_reader, 3);
-    add(suite, "channels", reader_resumes_when_its_channels_are_restored, 3);
-    add(suite, "history", reader_resumes_when_the_history_is_restored, 3);
-    add(suite, "groups", groups_are_reached_again_without_the_history, 1);
-    add(suite, "scheduled", scheduled_events_resume, 2);
-    add(suite, "cluster", cluster_regains_channels_and_history, 1);
+    suite_use_fixture(setup, teardown);
+    suite_add_loop(suite, "brief", events_wait_for_a_brief_denial, 60, 3);
+    suite_add(suite, "lasting", events_are_published_after_a_lasting_denial, 60);
+    suite_add(suite, "never", user_that_never_could_store_neither_waits_nor_reconnects, 60);
+    suite_add_loop(suite, "running", unstored_events_are_reported_to_a_running_reader, 60, 3);
+    suite_add_loop(suite, "stopped", unstored_events_are_reported_to_a_stopped_reader, 60, 3);
+    suite_add_loop(suite, "channels", reader_resumes_when_its_channels_are_restored, 60, 3);
+    suite_add_loop(suite, "history", reader_resumes_when_the_history_is_restored, 60, 3);
+    suite_add(suite, "groups", groups_are_reached_again_without_the_history, 60);
+    suite_add_loop(suite, "scheduled", scheduled_events_resume, 60, 2);
+    suite_add(suite, "cluster", cluster_regains_channels_and_history, 60);
     return suite_run(suite, argc, argv);
 }

@@ -239,13 +239,12 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("addresses");
-#define ADD(test) suite_add(suite, #test, test, 90)
-    ADD(dead_addresses_are_overtaken);
-    ADD(subscriber_recovers_what_a_dead_address_delayed);
-    ADD(search_continues_after_a_replica_wins);
-    ADD(overtaken_address_is_tried_again);
-    ADD(closing_ends_all_attempts);
-    ADD(cluster_announces_such_names);
-    ADD(sentinel_is_queried_and_subscribed_to);
+    suite_add(suite, NULL, dead_addresses_are_overtaken, 90);
+    suite_add(suite, NULL, subscriber_recovers_what_a_dead_address_delayed, 90);
+    suite_add(suite, NULL, search_continues_after_a_replica_wins, 90);
+    suite_add(suite, NULL, overtaken_address_is_tried_again, 90);
+    suite_add(suite, NULL, closing_ends_all_attempts, 90);
+    suite_add(suite, NULL, cluster_announces_such_names, 90);
+    suite_add(suite, NULL, sentinel_is_queried_and_subscribed_to, 90);
     return suite_run(suite, argc, argv);
 }

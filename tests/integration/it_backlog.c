@@ -594,11 +594,8 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, hung_claimer_releases_its_excess, 0, 2);
     tcase_add_loop_test(tests, sole_claimer_handles_released_events_in_order, 0, 3);
     suite_add_tcase(suite, tests);
-    TCase *unsettled = tcase_create("unsettled");
-    suite_set_timeout(unsettled, 120);
-    tcase_add_loop_test(unsettled, unsettled_job_degrades_health, 0,
-                        sizeof keeping / sizeof *keeping);
-    suite_add_tcase(suite, unsettled);
+    suite_add_loop(suite, "unsettled", unsettled_job_degrades_health, 120,
+                   sizeof keeping / sizeof *keeping);
     suite_add(suite, "claim_during_close", claim_that_arrives_during_close_can_publish, 60);
     return suite_run(suite, argc, argv);
 }

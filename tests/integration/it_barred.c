@@ -57,9 +57,6 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("barred");
-    TCase *tests = tcase_create("barred");
-    suite_set_timeout(tests, 60);
-    tcase_add_loop_test(tests, log_and_health_name_the_command, 0, (int)EVB_COUNT(commands));
-    suite_add_tcase(suite, tests);
+    suite_add_loop(suite, "barred", log_and_health_name_the_command, 60, (int)EVB_COUNT(commands));
     return suite_run(suite, argc, argv);
 }

@@ -267,23 +267,17 @@ START_TEST(window_adapts_to_a_distant_server)
 }
 END_TEST
 
-static void add_loop(Suite *suite, const char *name, const TTest *test, size_t count)
-{
-    TCase *tests = tcase_create(name);
-    suite_set_timeout(tests, 120);
-    tcase_add_loop_test(tests, test, 0, (int)count);
-    suite_add_tcase(suite, tests);
-}
-
-#define ADD_LOOP(suite, test, rows) add_loop(suite, #test, test, sizeof(rows) / sizeof(rows)[0])
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("burst");
-    ADD_LOOP(suite, handler_receives_a_burst, deliveries);
-    ADD_LOOP(suite, queue_holds_up_to_its_limits, limits);
-    ADD_LOOP(suite, memory_is_released_after_a_burst, pulled);
-    ADD_LOOP(suite, queue_prefetches_no_burst, prefetching);
-    ADD_LOOP(suite, window_adapts_to_a_distant_server, windows);
+    suite_add_loop(suite, NULL, handler_receives_a_burst, 120,
+                   sizeof deliveries / sizeof *deliveries);
+    suite_add_loop(suite, NULL, queue_holds_up_to_its_limits, 120, sizeof limits / sizeof *limits);
+    suite_add_loop(suite, NULL, memory_is_released_after_a_burst, 120,
+                   sizeof pulled / sizeof *pulled);
+    suite_add_loop(suite, NULL, queue_prefetches_no_burst, 120,
+                   sizeof prefetching / sizeof *prefetching);
+    suite_add_loop(suite, NULL, window_adapts_to_a_distant_server, 120,
+                   sizeof windows / sizeof *windows);
     return suite_run(suite, argc, argv);
 }

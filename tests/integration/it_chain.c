@@ -755,42 +755,38 @@ START_TEST(call_that_alone_overflows_is_reported_and_not_repeated)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *one = tcase_create(name);
-    tcase_add_checked_fixture(one, set_up, tear_down);
-    suite_set_timeout(one, 60);
-    tcase_add_loop_test(one, test, 0, count);
-    suite_add_tcase(suite, one);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("chain");
-    add(suite, "unsent", input_with_unsent_follow_ups_is_redelivered, KINDS);
-    add(suite, "unnamed", handler_and_consumer_need_not_name_the_input, WORKERS);
-    add(suite, "unsubscribe", unsubscribing_keeps_the_lease_until_follow_ups_are_safe, KINDS);
-    add(suite, "successor", successor_in_the_same_process_waits_for_the_checkpoint, 2);
-    add(suite, "window", waiting_inputs_leave_the_window, 2);
-    add(suite, "lease", waiting_job_neither_times_out_nor_is_taken_over, 1);
-    add(suite, "own", job_waits_only_for_its_own_follow_ups, 1);
-    add(suite, "cause", completed_cause_does_not_replace_the_input, 1);
-    add(suite, "overflow", input_is_redelivered_after_an_overflow, KINDS);
-    add(suite, "refusal", input_is_redelivered_if_a_refusal_fails_its_handler, REFUSALS);
-    add(suite, "refusal_alone", refused_call_that_alone_overflows_is_not_repeated, 1);
-    add(suite, "close", follow_ups_expire_during_close_and_the_input_stays, 1);
-    add(suite, "stops", subscription_stops_while_its_output_waits, WORKERS);
-    add(suite, "stalled", blocked_subscription_is_degraded_and_does_not_hold_up_closing, 1);
-    add(suite, "queue", blocked_subscription_does_not_block_its_queue, 1);
-    add(suite, "threads", second_consumer_of_a_durable_queue_gets_a_warning, 1);
-    add(suite, "flood", flood_neither_stops_jobs_nor_evicts_their_follow_ups, 3);
-    add(suite, "fallback", outage_fallback_is_not_blocked, 2);
-    add(suite, "uncovered", job_does_not_wait_for_uncovered_events, 5);
-    add(suite, "file", job_does_not_wait_for_an_event_in_the_outbox_file, 1);
-    add(suite, "full_file", input_waits_for_follow_ups_that_the_file_cannot_hold, 2);
-    add(suite, "unwritable", unwritable_file_loses_no_follow_up_and_is_reported, 1);
-    add(suite, "size", waiting_jobs_count_towards_size, 1);
-    add(suite, "refused", job_is_not_repeated_when_redis_refuses_its_follow_up, 1);
-    add(suite, "alone", call_that_alone_overflows_is_reported_and_not_repeated, KINDS);
+    suite_use_fixture(set_up, tear_down);
+    suite_add_loop(suite, "unsent", input_with_unsent_follow_ups_is_redelivered, 60, KINDS);
+    suite_add_loop(suite, "unnamed", handler_and_consumer_need_not_name_the_input, 60, WORKERS);
+    suite_add_loop(suite, "unsubscribe", unsubscribing_keeps_the_lease_until_follow_ups_are_safe,
+                   60, KINDS);
+    suite_add_loop(suite, "successor", successor_in_the_same_process_waits_for_the_checkpoint, 60,
+                   2);
+    suite_add_loop(suite, "window", waiting_inputs_leave_the_window, 60, 2);
+    suite_add(suite, "lease", waiting_job_neither_times_out_nor_is_taken_over, 60);
+    suite_add(suite, "own", job_waits_only_for_its_own_follow_ups, 60);
+    suite_add(suite, "cause", completed_cause_does_not_replace_the_input, 60);
+    suite_add_loop(suite, "overflow", input_is_redelivered_after_an_overflow, 60, KINDS);
+    suite_add_loop(suite, "refusal", input_is_redelivered_if_a_refusal_fails_its_handler, 60,
+                   REFUSALS);
+    suite_add(suite, "refusal_alone", refused_call_that_alone_overflows_is_not_repeated, 60);
+    suite_add(suite, "close", follow_ups_expire_during_close_and_the_input_stays, 60);
+    suite_add_loop(suite, "stops", subscription_stops_while_its_output_waits, 60, WORKERS);
+    suite_add(suite, "stalled", blocked_subscription_is_degraded_and_does_not_hold_up_closing, 60);
+    suite_add(suite, "queue", blocked_subscription_does_not_block_its_queue, 60);
+    suite_add(suite, "threads", second_consumer_of_a_durable_queue_gets_a_warning, 60);
+    suite_add_loop(suite, "flood", flood_neither_stops_jobs_nor_evicts_their_follow_ups, 60, 3);
+    suite_add_loop(suite, "fallback", outage_fallback_is_not_blocked, 60, 2);
+    suite_add_loop(suite, "uncovered", job_does_not_wait_for_uncovered_events, 60, 5);
+    suite_add(suite, "file", job_does_not_wait_for_an_event_in_the_outbox_file, 60);
+    suite_add_loop(suite, "full_file", input_waits_for_follow_ups_that_the_file_cannot_hold, 60, 2);
+    suite_add(suite, "unwritable", unwritable_file_loses_no_follow_up_and_is_reported, 60);
+    suite_add(suite, "size", waiting_jobs_count_towards_size, 60);
+    suite_add(suite, "refused", job_is_not_repeated_when_redis_refuses_its_follow_up, 60);
+    suite_add_loop(suite, "alone", call_that_alone_overflows_is_reported_and_not_repeated, 60,
+                   KINDS);
     return suite_run(suite, argc, argv);
 }

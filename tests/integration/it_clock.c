@@ -259,9 +259,6 @@ int main(int argc, char **argv)
     tcase_add_loop_test(leases, server_set_back, 0, KINDS);
     tcase_add_loop_test(leases, taken_over_since, 0, 2);
     suite_add_tcase(suite, leases);
-    TCase *exchanges = tcase_create("requests");
-    suite_set_timeout(exchanges, 60);
-    tcase_add_loop_test(exchanges, requests, 0, 4);
-    suite_add_tcase(suite, exchanges);
+    suite_add_loop(suite, NULL, requests, 60, 4);
     return suite_run(suite, argc, argv);
 }

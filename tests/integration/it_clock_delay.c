@@ -424,29 +424,23 @@ START_TEST(a_step_back_does_not_hold_up_takeovers)
 }
 END_TEST
 
-static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tcase = tcase_create(name);
-    suite_set_timeout(tcase, 60);
-    tcase_add_loop_test(tcase, test, 0, count);
-    suite_add_tcase(suite, tcase);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("clock_delay");
-    add_loop(suite, "skew", a_delay_ignores_the_publishers_clock, 4);
-    add_loop(suite, "recent_step", a_delay_ignores_a_recent_step, 4);
-    add_loop(suite, "outage", a_delay_runs_during_an_outage, 4);
-    add_loop(suite, "order", equal_delays_keep_their_order, 2);
-    add_loop(suite, "step", a_step_forward_makes_an_event_due, 1);
-    add_loop(suite, "resend", a_resent_event_is_delivered_once, 1);
-    add_loop(suite, "due_time", a_due_time_waits_for_the_servers_clock, 1);
-    add_loop(suite, "first_due_time", a_due_time_before_connecting_waits_for_the_servers_clock, 3);
-    add_loop(suite, "first_cancel", a_due_time_before_connecting_can_be_cancelled, 3);
-    add_loop(suite, "first_request", a_request_before_connecting_gets_the_servers_deadline, 3);
-    add_loop(suite, "local_request", a_local_request_does_not_wait_for_the_servers_clock, 1);
-    add_loop(suite, "retries", a_step_back_does_not_hold_up_retries, 1);
-    add_loop(suite, "takeovers", a_step_back_does_not_hold_up_takeovers, 1);
+    suite_add_loop(suite, "skew", a_delay_ignores_the_publishers_clock, 60, 4);
+    suite_add_loop(suite, "recent_step", a_delay_ignores_a_recent_step, 60, 4);
+    suite_add_loop(suite, "outage", a_delay_runs_during_an_outage, 60, 4);
+    suite_add_loop(suite, "order", equal_delays_keep_their_order, 60, 2);
+    suite_add(suite, "step", a_step_forward_makes_an_event_due, 60);
+    suite_add(suite, "resend", a_resent_event_is_delivered_once, 60);
+    suite_add(suite, "due_time", a_due_time_waits_for_the_servers_clock, 60);
+    suite_add_loop(suite, "first_due_time",
+                   a_due_time_before_connecting_waits_for_the_servers_clock, 60, 3);
+    suite_add_loop(suite, "first_cancel", a_due_time_before_connecting_can_be_cancelled, 60, 3);
+    suite_add_loop(suite, "first_request", a_request_before_connecting_gets_the_servers_deadline,
+                   60, 3);
+    suite_add(suite, "local_request", a_local_request_does_not_wait_for_the_servers_clock, 60);
+    suite_add(suite, "retries", a_step_back_does_not_hold_up_retries, 60);
+    suite_add(suite, "takeovers", a_step_back_does_not_hold_up_takeovers, 60);
     return suite_run(suite, argc, argv);
 }

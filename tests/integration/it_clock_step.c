@@ -294,23 +294,15 @@ START_TEST(lag_ignores_a_step)
 }
 END_TEST
 
-static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tcase = tcase_create(name);
-    suite_set_timeout(tcase, 60);
-    tcase_add_loop_test(tcase, test, 0, count);
-    suite_add_tcase(suite, tcase);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("clock_step");
-    add_loop(suite, "burst", a_burst_after_a_step_is_delivered, 8);
-    add_loop(suite, "checkpoint", the_checkpoint_passes_a_step, 1);
-    add_loop(suite, "start_back", a_start_after_a_step_back_misses_nothing, 6);
-    add_loop(suite, "start_forward", a_start_after_a_step_forward_omits_earlier_events, 1);
-    add_loop(suite, "gap", a_gap_covers_the_events_before_a_step_back, 2);
-    add_loop(suite, "group_gap", the_gap_of_an_ordered_group_ends_by_the_clock_of_the_server, 1);
-    add_loop(suite, "lag", lag_ignores_a_step, 2);
+    suite_add_loop(suite, "burst", a_burst_after_a_step_is_delivered, 60, 8);
+    suite_add(suite, "checkpoint", the_checkpoint_passes_a_step, 60);
+    suite_add_loop(suite, "start_back", a_start_after_a_step_back_misses_nothing, 60, 6);
+    suite_add(suite, "start_forward", a_start_after_a_step_forward_omits_earlier_events, 60);
+    suite_add_loop(suite, "gap", a_gap_covers_the_events_before_a_step_back, 60, 2);
+    suite_add(suite, "group_gap", the_gap_of_an_ordered_group_ends_by_the_clock_of_the_server, 60);
+    suite_add_loop(suite, "lag", lag_ignores_a_step, 60, 2);
     return suite_run(suite, argc, argv);
 }

@@ -340,14 +340,8 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("coalesce");
-    TCase *both = tcase_create("as_if_each_had_come_alone");
-    suite_set_timeout(both, 60);
-    tcase_add_loop_test(both, as_if_each_had_come_alone, 0, 2);
-    suite_add_tcase(suite, both);
-    TCase *threads = tcase_create("threads_beside_each_other");
-    suite_set_timeout(threads, 60);
-    tcase_add_loop_test(threads, threads_beside_each_other, 0, 2);
-    suite_add_tcase(suite, threads);
+    suite_add_loop(suite, NULL, as_if_each_had_come_alone, 60, 2);
+    suite_add_loop(suite, NULL, threads_beside_each_other, 60, 2);
     suite_add(suite, "own_events", own_events, 60);
     suite_add(suite, "a_report_each", a_report_each, 60);
     TCase *jobs = tcase_create("groups");

@@ -293,16 +293,15 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("credentials");
-#define ADD(test) suite_add(suite, #test, test, 60)
-    ADD(unreadable_password_file);
-    ADD(password_from_a_pipe);
-    ADD(blank_lines_are_ignored);
-    ADD(password_may_end_in_a_line_break);
-    ADD(line_break_needs_no_retry);
-    ADD(line_break_needs_no_retry_in_a_cluster);
-    ADD(default_bundle_changes_and_vanishes);
-    ADD(ca_directory_changes);
-    ADD(ca_changes_while_the_key_is_unreadable);
-    ADD(key_from_a_fifo);
+    suite_add(suite, NULL, unreadable_password_file, 60);
+    suite_add(suite, NULL, password_from_a_pipe, 60);
+    suite_add(suite, NULL, blank_lines_are_ignored, 60);
+    suite_add(suite, NULL, password_may_end_in_a_line_break, 60);
+    suite_add(suite, NULL, line_break_needs_no_retry, 60);
+    suite_add(suite, NULL, line_break_needs_no_retry_in_a_cluster, 60);
+    suite_add(suite, NULL, default_bundle_changes_and_vanishes, 60);
+    suite_add(suite, NULL, ca_directory_changes, 60);
+    suite_add(suite, NULL, ca_changes_while_the_key_is_unreadable, 60);
+    suite_add(suite, NULL, key_from_a_fifo, 60);
     return suite_run(suite, argc, argv);
 }

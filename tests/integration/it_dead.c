@@ -502,10 +502,7 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("dead");
-    TCase *put_back = tcase_create("put_back_as_it_was");
-    suite_set_timeout(put_back, 60);
-    tcase_add_loop_test(put_back, put_back_as_it_was, 0, sizeof ways / sizeof ways[0]);
-    suite_add_tcase(suite, put_back);
+    suite_add_loop(suite, NULL, put_back_as_it_was, 60, sizeof ways / sizeof ways[0]);
     suite_add(suite, "dies_again", dies_again, 60);
     suite_add(suite, "two_operators", two_operators, 60);
     suite_add(suite, "answer_is_lost", answer_is_lost, 60);

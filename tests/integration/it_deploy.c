@@ -172,10 +172,7 @@ int main(int argc, char **argv)
     suite_add(suite, "leader", a_leader_with_a_new_pattern_continues_from_its_checkpoint, 120);
     suite_add(suite, "wider", a_leader_that_returns_to_a_wider_pattern_handles_what_was_left, 120);
     suite_add(suite, "overlap", overlapping_groups_of_one_name_are_reported, 120);
-    TCase *key = tcase_create("key");
-    suite_set_timeout(key, 120);
-    tcase_add_loop_test(key, a_changed_key_is_reported_if_there_is_a_backlog, 0, 3);
-    suite_add_tcase(suite, key);
+    suite_add_loop(suite, "key", a_changed_key_is_reported_if_there_is_a_backlog, 120, 3);
     suite_add(suite, "reclaim", different_reclaim_times_of_running_members_are_reported, 120);
     return suite_run(suite, argc, argv);
 }

@@ -228,13 +228,12 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("diagnosis");
-#define ADD(test) suite_add(suite, #test, test, 90)
-    ADD(proxy_without_redis);
-    ADD(scheme_that_has_worked_is_not_doubted);
-    ADD(doctor_recognizes_the_wrong_scheme);
-    ADD(intermediate_ca);
-    ADD(doctor_names_ignored_variables);
-    ADD(doctor_recommends_a_failover_window);
-    ADD(doctor_tries_the_blank_lines_of_a_password_file);
+    suite_add(suite, NULL, proxy_without_redis, 90);
+    suite_add(suite, NULL, scheme_that_has_worked_is_not_doubted, 90);
+    suite_add(suite, NULL, doctor_recognizes_the_wrong_scheme, 90);
+    suite_add(suite, NULL, intermediate_ca, 90);
+    suite_add(suite, NULL, doctor_names_ignored_variables, 90);
+    suite_add(suite, NULL, doctor_recommends_a_failover_window, 90);
+    suite_add(suite, NULL, doctor_tries_the_blank_lines_of_a_password_file, 90);
     return suite_run(suite, argc, argv);
 }

@@ -417,15 +417,14 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("discovery");
-#define ADD(test) suite_add(suite, #test, test, 90)
-    ADD(bad_seeds_are_skipped);
-    ADD(every_address_of_a_seed_is_tried);
-    ADD(every_address_of_a_sentinel_is_tried);
-    ADD(slow_lookups_succeed);
-    ADD(timeout_reports_the_cause);
-    ADD(certificate_matches_address_or_hostname);
-    ADD(masters_behind_one_port_are_selected_by_sni);
-    ADD(moved_slot_is_found_without_an_endpoint);
-    ADD(named_sentinel_reports_the_failover);
+    suite_add(suite, NULL, bad_seeds_are_skipped, 90);
+    suite_add(suite, NULL, every_address_of_a_seed_is_tried, 90);
+    suite_add(suite, NULL, every_address_of_a_sentinel_is_tried, 90);
+    suite_add(suite, NULL, slow_lookups_succeed, 90);
+    suite_add(suite, NULL, timeout_reports_the_cause, 90);
+    suite_add(suite, NULL, certificate_matches_address_or_hostname, 90);
+    suite_add(suite, NULL, masters_behind_one_port_are_selected_by_sni, 90);
+    suite_add(suite, NULL, moved_slot_is_found_without_an_endpoint, 90);
+    suite_add(suite, NULL, named_sentinel_reports_the_failover, 90);
     return suite_run(suite, argc, argv);
 }

@@ -931,16 +931,10 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, tests);
     suite_add(suite, "stops", tls_survives_stops, 60);
     suite_add(suite, "variables", unprefixed_variables_are_named, 60);
-    TCase *loading = tcase_create("loading");
-    suite_set_timeout(loading, 60);
-    tcase_add_loop_test(loading, persistence_depends_on_the_default_user, 0,
-                        sizeof loaders / sizeof *loaders);
-    suite_add_tcase(suite, loading);
-    TCase *replies = tcase_create("malformed");
-    suite_set_timeout(replies, 60);
-    tcase_add_loop_test(replies, malformed_reply_is_reported, 0,
-                        sizeof malformed / sizeof *malformed);
-    suite_add_tcase(suite, replies);
+    suite_add_loop(suite, "loading", persistence_depends_on_the_default_user, 60,
+                   sizeof loaders / sizeof *loaders);
+    suite_add_loop(suite, "malformed", malformed_reply_is_reported, 60,
+                   sizeof malformed / sizeof *malformed);
     TCase *majority = tcase_create("majority");
     suite_set_timeout(majority, 60);
     tcase_add_loop_test(majority, sentinel_minority_is_blamed, 0, 2);

@@ -291,30 +291,23 @@ START_TEST(later_without_keeping_is_logged_for_the_last_call)
 }
 END_TEST
 
-static void add_loop(Suite *suite, const char *name, const TTest *test, size_t count)
-{
-    TCase *tests = tcase_create(name);
-    suite_set_timeout(tests, 120);
-    tcase_add_checked_fixture(tests, NULL, tear_down);
-    tcase_add_loop_test(tests, test, 0, (int)count);
-    suite_add_tcase(suite, tests);
-}
-
-#define ADD_LOOP(suite, test, rows) add_loop(suite, #test, test, sizeof(rows) / sizeof(rows)[0])
-#define ADD(suite, test)            add_loop(suite, #test, test, 1)
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("dropped");
-    ADD_LOOP(suite, closing_reports_an_unfinished_replay, replays);
-    ADD(suite, unread_events_are_logged_with_their_number);
-    ADD(suite, own_events_that_a_lagging_subscription_lacks_are_counted);
-    ADD(suite, own_events_that_were_replayed_are_not_counted);
-    ADD_LOOP(suite, prefetch_takes_an_event_above_its_default, large);
-    ADD_LOOP(suite, event_above_bytes_is_logged, small);
-    ADD_LOOP(suite, closing_counts_a_backlog_that_nobody_takes, unread);
-    ADD(suite, jobs_that_return_to_their_group_are_not_dropped);
-    ADD_LOOP(suite, slow_warning_says_whether_own_events_are_dropped, slow);
-    ADD(suite, later_without_keeping_is_logged_for_the_last_call);
+    suite_use_fixture(NULL, tear_down);
+    suite_add_loop(suite, NULL, closing_reports_an_unfinished_replay, 120,
+                   sizeof replays / sizeof *replays);
+    suite_add(suite, NULL, unread_events_are_logged_with_their_number, 120);
+    suite_add(suite, NULL, own_events_that_a_lagging_subscription_lacks_are_counted, 120);
+    suite_add(suite, NULL, own_events_that_were_replayed_are_not_counted, 120);
+    suite_add_loop(suite, NULL, prefetch_takes_an_event_above_its_default, 120,
+                   sizeof large / sizeof *large);
+    suite_add_loop(suite, NULL, event_above_bytes_is_logged, 120, sizeof small / sizeof *small);
+    suite_add_loop(suite, NULL, closing_counts_a_backlog_that_nobody_takes, 120,
+                   sizeof unread / sizeof *unread);
+    suite_add(suite, NULL, jobs_that_return_to_their_group_are_not_dropped, 120);
+    suite_add_loop(suite, NULL, slow_warning_says_whether_own_events_are_dropped, 120,
+                   sizeof slow / sizeof *slow);
+    suite_add(suite, NULL, later_without_keeping_is_logged_for_the_last_call, 120);
     return suite_run(suite, argc, argv);
 }

@@ -367,19 +367,10 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("durables");
-    TCase *each = tcase_create("topologies");
-    suite_set_timeout(each, 120);
-    tcase_add_loop_test(each, lists_holders_and_lags_and_deletes_only_released_names, 0,
-                        TOPOLOGIES);
-    suite_add_tcase(suite, each);
-    TCase *statistic = tcase_create("statistic");
-    suite_set_timeout(statistic, 120);
-    tcase_add_loop_test(statistic, statistic_shows_the_lag_until_it_has_caught_up, 0, 3);
-    suite_add_tcase(suite, statistic);
-    TCase *unknown = tcase_create("unknown");
-    suite_set_timeout(unknown, 120);
-    tcase_add_loop_test(unknown, lag_of_unknown_types_is_reported, 0, 2);
-    suite_add_tcase(suite, unknown);
+    suite_add_loop(suite, "topologies", lists_holders_and_lags_and_deletes_only_released_names, 120,
+                   TOPOLOGIES);
+    suite_add_loop(suite, "statistic", statistic_shows_the_lag_until_it_has_caught_up, 120, 3);
+    suite_add_loop(suite, "unknown", lag_of_unknown_types_is_reported, 120, 2);
     suite_add(suite, "tool", tool_lists_and_deletes, 60);
     suite_add(suite, "cancel", tool_cancels_a_scheduled_event, 60);
     suite_add(suite, "rare", other_types_are_no_lag, 60);

@@ -241,21 +241,13 @@ START_TEST(a_pattern_group_that_is_behind_reports_a_gap)
 }
 END_TEST
 
-static void add(Suite *suite, const TTest *test, int loops)
-{
-    TCase *tests = tcase_create(test->name);
-    suite_set_timeout(tests, 120);
-    tcase_add_checked_fixture(tests, begin, end);
-    tcase_add_loop_test(tests, test, 0, loops);
-    suite_add_tcase(suite, tests);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("eviction");
-    add(suite, each_kind_of_key_has_its_documented_effect, KINDS);
-    add(suite, no_other_key_has_an_expiry, 1);
-    add(suite, a_current_pattern_group_loses_no_job, 27);
-    add(suite, a_pattern_group_that_is_behind_reports_a_gap, 3);
+    suite_use_fixture(begin, end);
+    suite_add_loop(suite, NULL, each_kind_of_key_has_its_documented_effect, 120, KINDS);
+    suite_add(suite, NULL, no_other_key_has_an_expiry, 120);
+    suite_add_loop(suite, NULL, a_current_pattern_group_loses_no_job, 120, 27);
+    suite_add_loop(suite, NULL, a_pattern_group_that_is_behind_reports_a_gap, 120, 3);
     return suite_run(suite, argc, argv);
 }

@@ -329,32 +329,24 @@ START_TEST(damaged_records_reach_standard_error)
 }
 END_TEST
 
-static void add(Suite *suite, const TTest *test, int loops)
-{
-    TCase *tests = tcase_create(test->name);
-    suite_set_timeout(tests, 120);
-    tcase_add_checked_fixture(tests, begin, end);
-    tcase_add_loop_test(tests, test, 0, loops);
-    suite_add_tcase(suite, tests);
-}
-
 int main(int argc, char **argv)
 {
     self = argv[0];
     if (argc == 4 && strcmp(argv[1], "program") == 0)
         return run_program(argv[2], argv[3]);
     Suite *suite = suite_create("forgotten");
-    add(suite, rollback_is_counted_once, KINDS);
-    add(suite, rollback_beyond_the_window_fails_one_flush, 1);
-    add(suite, flushed_events_fail_no_later_flush, 1);
-    add(suite, a_flush_that_timed_out_covers_nothing, 1);
-    add(suite, nothing_is_reported_without_a_loss, 1);
-    add(suite, a_missing_mark_is_only_logged, 4);
-    add(suite, a_lost_group_is_a_gap, 2);
-    add(suite, several_lost_groups_are_one_gap, 1);
-    add(suite, a_member_reports_its_group_itself, 1);
-    add(suite, a_deleted_group_is_no_gap, 1);
-    add(suite, a_rollback_reaches_standard_error, 1);
-    add(suite, damaged_records_reach_standard_error, 1);
+    suite_use_fixture(begin, end);
+    suite_add_loop(suite, NULL, rollback_is_counted_once, 120, KINDS);
+    suite_add(suite, NULL, rollback_beyond_the_window_fails_one_flush, 120);
+    suite_add(suite, NULL, flushed_events_fail_no_later_flush, 120);
+    suite_add(suite, NULL, a_flush_that_timed_out_covers_nothing, 120);
+    suite_add(suite, NULL, nothing_is_reported_without_a_loss, 120);
+    suite_add_loop(suite, NULL, a_missing_mark_is_only_logged, 120, 4);
+    suite_add_loop(suite, NULL, a_lost_group_is_a_gap, 120, 2);
+    suite_add(suite, NULL, several_lost_groups_are_one_gap, 120);
+    suite_add(suite, NULL, a_member_reports_its_group_itself, 120);
+    suite_add(suite, NULL, a_deleted_group_is_no_gap, 120);
+    suite_add(suite, NULL, a_rollback_reaches_standard_error, 120);
+    suite_add(suite, NULL, damaged_records_reach_standard_error, 120);
     return suite_run(suite, argc, argv);
 }

@@ -616,15 +616,6 @@ START_TEST(debug_log_follows_clients)
 }
 END_TEST
 
-static TCase *add(Suite *suite, const TTest *test, int variants)
-{
-    TCase *tcase = tcase_create(test->name);
-    suite_set_timeout(tcase, 60);
-    tcase_add_loop_test(tcase, test, 0, variants);
-    suite_add_tcase(suite, tcase);
-    return tcase;
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("gateway_streams");
@@ -632,20 +623,20 @@ int main(int argc, char **argv)
         puts("SKIPPED: all tests: they need libwebsockets and curl: run \"make deps\"");
         return 0;
     }
-    add(suite, resumes_before_its_first_event, 2);
-    add(suite, pattern_resumes_in_a_cluster, 2);
-    add(suite, lost_history_is_a_gap, 4);
-    add(suite, quiet_stream_keeps_a_fresh_id, 1);
-    add(suite, own_events_arrive_once, 1);
-    add(suite, unstored_events_arrive_during_a_replay, 1);
-    add(suite, own_events_arrive_once_during_a_replay, 1);
-    add(suite, overlong_id_is_rejected, 1);
-    add(suite, gap_of_one_client_stays_with_it, 1);
-    add(suite, gap_of_the_bus_reaches_those_concerned, 1);
-    add(suite, late_refusal_is_reported, 2);
-    add(suite, event_too_large_for_a_replay_is_a_gap, 1);
+    suite_add_loop(suite, NULL, resumes_before_its_first_event, 60, 2);
+    suite_add_loop(suite, NULL, pattern_resumes_in_a_cluster, 60, 2);
+    suite_add_loop(suite, NULL, lost_history_is_a_gap, 60, 4);
+    suite_add(suite, NULL, quiet_stream_keeps_a_fresh_id, 60);
+    suite_add(suite, NULL, own_events_arrive_once, 60);
+    suite_add(suite, NULL, unstored_events_arrive_during_a_replay, 60);
+    suite_add(suite, NULL, own_events_arrive_once_during_a_replay, 60);
+    suite_add(suite, NULL, overlong_id_is_rejected, 60);
+    suite_add(suite, NULL, gap_of_one_client_stays_with_it, 60);
+    suite_add(suite, NULL, gap_of_the_bus_reaches_those_concerned, 60);
+    suite_add_loop(suite, NULL, late_refusal_is_reported, 60, 2);
+    suite_add(suite, NULL, event_too_large_for_a_replay_is_a_gap, 60);
     /* A burst may last five seconds, and its client may pause for one. */
-    suite_realtime(add(suite, burst_loses_nothing_beside_a_stalled_client, 1));
-    add(suite, debug_log_follows_clients, 1);
+    suite_realtime(suite_add(suite, NULL, burst_loses_nothing_beside_a_stalled_client, 60));
+    suite_add(suite, NULL, debug_log_follows_clients, 60);
     return suite_run(suite, argc, argv);
 }

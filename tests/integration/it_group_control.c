@@ -915,24 +915,16 @@ int main(int argc, char **argv)
                                           one_job_is_followed_through_all_states,
                                           removing_jobs_keeps_the_order_and_the_figures};
     for (size_t i = 0; i < sizeof for_each_kind / sizeof for_each_kind[0]; i++) {
-        TCase *one = tcase_create(for_each_kind[i]->name);
-        suite_set_timeout(one, 120);
-        tcase_add_loop_test(one, for_each_kind[i], 0, sizeof kinds / sizeof kinds[0]);
-        suite_add_tcase(suite, one);
+        suite_add_loop(suite, NULL, for_each_kind[i], 120, sizeof kinds / sizeof kinds[0]);
     }
-    TCase *dead = tcase_create("dead_member");
-    suite_set_timeout(dead, 120);
-    tcase_add_loop_test(dead, purge_removes_the_jobs_of_a_dead_member, 0, 2);
-    suite_add_tcase(suite, dead);
+    suite_add_loop(suite, "dead_member", purge_removes_the_jobs_of_a_dead_member, 120, 2);
     TCase *mark = tcase_create("purge_mark");
     suite_set_timeout(mark, 120);
     tcase_add_loop_test(mark, takeover_removes_purged_jobs, 0, 2);
     tcase_add_loop_test(mark, heartbeat_reports_a_missed_purge, 0, 2);
     suite_add_tcase(suite, mark);
-    TCase *busy = tcase_create("busy");
-    suite_set_timeout(busy, 120);
-    tcase_add_loop_test(busy, a_busy_loop_starts_no_prefetched_jobs_after_a_pause_or_purge, 0, 2);
-    suite_add_tcase(suite, busy);
+    suite_add_loop(suite, "busy", a_busy_loop_starts_no_prefetched_jobs_after_a_pause_or_purge, 120,
+                   2);
     suite_add(suite, "failover", limit_admits_acknowledged_events_after_a_failover, 120);
     TCase *follow_ups = tcase_create("follow_ups");
     suite_set_timeout(follow_ups, 120);

@@ -183,11 +183,8 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("cost of groups");
-    TCase *loops = tcase_create("unrelated");
-    suite_set_timeout(loops, 120);
-    tcase_add_loop_test(loops, unrelated_groups_cost_one_command, 0,
-                        (int)(sizeof unrelated / sizeof *unrelated));
-    suite_add_tcase(suite, loops);
+    suite_add_loop(suite, "unrelated", unrelated_groups_cost_one_command, 120,
+                   (int)(sizeof unrelated / sizeof *unrelated));
     suite_add(suite, "pattern_job", a_pattern_job_takes_few_commands, 120);
     suite_add(suite, "heartbeat", a_heartbeat_does_not_visit_pattern_groups, 120);
     suite_add(suite, "without_fan_out", a_recent_pass_does_not_delay_events_without_fan_out, 120);

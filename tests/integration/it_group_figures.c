@@ -552,14 +552,6 @@ START_TEST(idle_groups_share_calls_but_not_errors)
 }
 END_TEST
 
-static void add_rounds(Suite *suite, const char *name, const TTest *test, int rounds)
-{
-    TCase *all = tcase_create(name);
-    suite_set_timeout(all, 60);
-    tcase_add_loop_test(all, test, 0, rounds);
-    suite_add_tcase(suite, all);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group figures");
@@ -567,22 +559,20 @@ int main(int argc, char **argv)
     suite_add(suite, "age_is_that_of_the_oldest_job", age_is_that_of_the_oldest_job, 60);
     suite_add(suite, "age_includes_the_wait_for_the_ordering_key",
               age_includes_the_wait_for_the_ordering_key, 60);
-    add_rounds(suite, "only_a_rollback_is_reported", only_a_rollback_is_reported, 2);
-    add_rounds(suite, "rollback_of_blocked_jobs_is_reported", rollback_of_blocked_jobs_is_reported,
-               2);
-    add_rounds(suite, "gap_covers_the_lost_jobs", gap_covers_the_lost_jobs, 2);
-    add_rounds(suite, "publisher_reports_a_lost_group", publisher_reports_a_lost_group, 2);
+    suite_add_loop(suite, NULL, only_a_rollback_is_reported, 60, 2);
+    suite_add_loop(suite, NULL, rollback_of_blocked_jobs_is_reported, 60, 2);
+    suite_add_loop(suite, NULL, gap_covers_the_lost_jobs, 60, 2);
+    suite_add_loop(suite, NULL, publisher_reports_a_lost_group, 60, 2);
     suite_add(suite, "backlogs_have_no_expiry", backlogs_have_no_expiry, 60);
     suite_add(suite, "downtime_does_not_count", downtime_does_not_count, 60);
     suite_add(suite, "any_bus_records_that_it_is_connected", any_bus_records_that_it_is_connected,
               60);
     suite_add(suite, "ttl_can_be_turned_off", ttl_can_be_turned_off, 60);
-    add_rounds(suite, "expiry_of_an_older_member_is_replaced",
-               expiry_of_an_older_member_is_replaced, 2);
-    add_rounds(suite, "deleted_backlog_is_reported", deleted_backlog_is_reported, 2);
-    add_rounds(suite, "eviction_policy_is_reported_once", eviction_policy_is_reported_once, 4);
-    add_rounds(suite, "checkpoint_outlives_the_history", checkpoint_outlives_the_history, 2);
-    add_rounds(suite, "time_of_a_loss_is_stored", time_of_a_loss_is_stored, 2);
-    add_rounds(suite, "idle_groups_share_calls", idle_groups_share_calls_but_not_errors, 2);
+    suite_add_loop(suite, NULL, expiry_of_an_older_member_is_replaced, 60, 2);
+    suite_add_loop(suite, NULL, deleted_backlog_is_reported, 60, 2);
+    suite_add_loop(suite, NULL, eviction_policy_is_reported_once, 60, 4);
+    suite_add_loop(suite, NULL, checkpoint_outlives_the_history, 60, 2);
+    suite_add_loop(suite, NULL, time_of_a_loss_is_stored, 60, 2);
+    suite_add_loop(suite, "idle_groups_share_calls", idle_groups_share_calls_but_not_errors, 60, 2);
     return suite_run(suite, argc, argv);
 }

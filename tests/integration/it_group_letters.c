@@ -275,24 +275,16 @@ START_TEST(a_retry_needs_only_the_named_permissions)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tests = tcase_create(name);
-    suite_set_timeout(tests, 120);
-    tcase_add_loop_test(tests, test, 0, count);
-    suite_add_tcase(suite, tests);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group_letters");
-    add(suite, "own_letters", own_letters_are_left_out, 3);
-    add(suite, "failing_groups", failing_groups_stop_feeding_each_other, 2);
-    add(suite, "ordinary_types", ordinary_types_may_end_in_dead, 4);
-    add(suite, "attributes", all_attributes_survive, 4);
-    add(suite, "longest_type", the_longest_type_survives, 1);
-    add(suite, "retried_letter", a_retried_letter_is_still_a_letter, 1);
-    add(suite, "bookkeeping", bookkeeping_goes_with_the_letters, 1);
-    add(suite, "permissions", a_retry_needs_only_the_named_permissions, 1);
+    suite_add_loop(suite, "own_letters", own_letters_are_left_out, 120, 3);
+    suite_add_loop(suite, "failing_groups", failing_groups_stop_feeding_each_other, 120, 2);
+    suite_add_loop(suite, "ordinary_types", ordinary_types_may_end_in_dead, 120, 4);
+    suite_add_loop(suite, "attributes", all_attributes_survive, 120, 4);
+    suite_add(suite, "longest_type", the_longest_type_survives, 120);
+    suite_add(suite, "retried_letter", a_retried_letter_is_still_a_letter, 120);
+    suite_add(suite, "bookkeeping", bookkeeping_goes_with_the_letters, 120);
+    suite_add(suite, "permissions", a_retry_needs_only_the_named_permissions, 120);
     return suite_run(suite, argc, argv);
 }

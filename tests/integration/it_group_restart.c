@@ -285,16 +285,15 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group restart");
-#define ADD(test) suite_add(suite, #test, test, 120)
-    ADD(short_backlog_is_requeued_in_order);
-    ADD(long_backlog_keeps_its_order);
-    ADD(order_is_kept_beside_many_retries);
-    ADD(jobs_without_an_idle_time_are_claimed_first);
-    ADD(pattern_without_a_key);
-    ADD(in_a_cluster);
-    ADD(subscribing_again);
-    ADD(jobs_go_to_the_end_beside_another_member);
-    ADD(second_member_causes_one_warning);
-    ADD(no_warning_without_a_broken_order);
+    suite_add(suite, NULL, short_backlog_is_requeued_in_order, 120);
+    suite_add(suite, NULL, long_backlog_keeps_its_order, 120);
+    suite_add(suite, NULL, order_is_kept_beside_many_retries, 120);
+    suite_add(suite, NULL, jobs_without_an_idle_time_are_claimed_first, 120);
+    suite_add(suite, NULL, pattern_without_a_key, 120);
+    suite_add(suite, NULL, in_a_cluster, 120);
+    suite_add(suite, NULL, subscribing_again, 120);
+    suite_add(suite, NULL, jobs_go_to_the_end_beside_another_member, 120);
+    suite_add(suite, NULL, second_member_causes_one_warning, 120);
+    suite_add(suite, NULL, no_warning_without_a_broken_order, 120);
     return suite_run(suite, argc, argv);
 }

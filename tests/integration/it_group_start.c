@@ -943,47 +943,43 @@ START_TEST(in_a_cluster)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tcase = tcase_create(name);
-    suite_set_timeout(tcase, 120);
-    tcase_add_loop_test(tcase, test, 0, count);
-    suite_add_tcase(suite, tcase);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("the start of a group");
-    add(suite, "redis_starts_last", redis_starts_last, KINDS);
-    add(suite, "flushed_events", flushed_events_precede_the_start, PLAIN_KINDS);
-    add(suite, "without_history", without_history_nothing_is_copied, 1);
-    add(suite, "starts_at", starts_at, STARTS * PLAIN_KINDS);
-    add(suite, "age", an_age_excludes_older_events, PLAIN_KINDS);
-    add(suite, "existing_group", an_existing_group_ignores_it, PLAIN_KINDS);
-    add(suite, "rejoining", rejoining_repeats_nothing, PLAIN_KINDS);
-    add(suite, "deleted_group", a_new_subscription_replays_into_a_deleted_group, PLAIN_KINDS);
-    add(suite, "together", members_start_together, KINDS);
-    add(suite, "paced", copying_is_paced_and_survives_a_kill, KINDS);
-    add(suite, "large_events", large_events_are_paced_by_size, PLAIN_KINDS);
-    add(suite, "limit", half_of_a_limit_is_left_to_publishers, PLAIN_KINDS);
-    add(suite, "purge", a_purge_ends_the_copy, PLAIN_KINDS);
-    add(suite, "failing_key", a_failing_key_does_not_stop_the_others, PLAIN_KINDS);
-    add(suite, "blocked_size", blocked_jobs_are_bounded_by_size, PLAIN_KINDS);
-    add(suite, "live_backlog", a_live_backlog_does_not_starve_the_copy, 2);
-    add(suite, "figures", the_figures_show_uncopied_events, PLAIN_KINDS);
-    add(suite, "uncopied_age", the_age_includes_uncopied_events, PLAIN_KINDS);
-    add(suite, "remainder", the_remainder_has_an_upper_bound, KINDS);
-    add(suite, "hung", a_hung_handler_loses_nothing, KINDS);
-    add(suite, "expiry", events_are_copied_before_they_expire, 2 * PLAIN_KINDS);
-    add(suite, "slow_loop", a_slow_handler_on_the_loop_loses_nothing, 2);
-    add(suite, "lost_reply", handlers_do_not_wait_for_a_lost_reply, 2);
-    add(suite, "urgent_limit", a_limit_and_a_full_redis_stop_an_urgent_copy, 2);
-    add(suite, "key_warning", a_key_on_an_exact_type_warns, sizeof keyed / sizeof keyed[0]);
-    add(suite, "one_key", one_key_needs_no_heartbeat_for_each_job, 1);
-    add(suite, "trimmed_start", a_trimmed_start_is_a_gap, 2 * PLAIN_KINDS);
-    add(suite, "trimmed_early", trimming_before_the_first_connection_is_a_gap, PLAIN_KINDS);
-    add(suite, "trimmed_before_joining", trimming_before_the_join_is_a_gap, PLAIN_KINDS);
-    add(suite, "trimmed_meanwhile", trimming_during_the_copy_is_a_gap, PLAIN_KINDS);
-    add(suite, "in_a_cluster", in_a_cluster, PLAIN_KINDS);
+    suite_add_loop(suite, NULL, redis_starts_last, 120, KINDS);
+    suite_add_loop(suite, "flushed_events", flushed_events_precede_the_start, 120, PLAIN_KINDS);
+    suite_add(suite, "without_history", without_history_nothing_is_copied, 120);
+    suite_add_loop(suite, NULL, starts_at, 120, STARTS * PLAIN_KINDS);
+    suite_add_loop(suite, "age", an_age_excludes_older_events, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "existing_group", an_existing_group_ignores_it, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "rejoining", rejoining_repeats_nothing, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "deleted_group", a_new_subscription_replays_into_a_deleted_group, 120,
+                   PLAIN_KINDS);
+    suite_add_loop(suite, "together", members_start_together, 120, KINDS);
+    suite_add_loop(suite, "paced", copying_is_paced_and_survives_a_kill, 120, KINDS);
+    suite_add_loop(suite, "large_events", large_events_are_paced_by_size, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "limit", half_of_a_limit_is_left_to_publishers, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "purge", a_purge_ends_the_copy, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "failing_key", a_failing_key_does_not_stop_the_others, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "blocked_size", blocked_jobs_are_bounded_by_size, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "live_backlog", a_live_backlog_does_not_starve_the_copy, 120, 2);
+    suite_add_loop(suite, "figures", the_figures_show_uncopied_events, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "uncopied_age", the_age_includes_uncopied_events, 120, PLAIN_KINDS);
+    suite_add_loop(suite, "remainder", the_remainder_has_an_upper_bound, 120, KINDS);
+    suite_add_loop(suite, "hung", a_hung_handler_loses_nothing, 120, KINDS);
+    suite_add_loop(suite, "expiry", events_are_copied_before_they_expire, 120, 2 * PLAIN_KINDS);
+    suite_add_loop(suite, "slow_loop", a_slow_handler_on_the_loop_loses_nothing, 120, 2);
+    suite_add_loop(suite, "lost_reply", handlers_do_not_wait_for_a_lost_reply, 120, 2);
+    suite_add_loop(suite, "urgent_limit", a_limit_and_a_full_redis_stop_an_urgent_copy, 120, 2);
+    suite_add_loop(suite, "key_warning", a_key_on_an_exact_type_warns, 120,
+                   sizeof keyed / sizeof keyed[0]);
+    suite_add(suite, "one_key", one_key_needs_no_heartbeat_for_each_job, 120);
+    suite_add_loop(suite, "trimmed_start", a_trimmed_start_is_a_gap, 120, 2 * PLAIN_KINDS);
+    suite_add_loop(suite, "trimmed_early", trimming_before_the_first_connection_is_a_gap, 120,
+                   PLAIN_KINDS);
+    suite_add_loop(suite, "trimmed_before_joining", trimming_before_the_join_is_a_gap, 120,
+                   PLAIN_KINDS);
+    suite_add_loop(suite, "trimmed_meanwhile", trimming_during_the_copy_is_a_gap, 120, PLAIN_KINDS);
+    suite_add_loop(suite, NULL, in_a_cluster, 120, PLAIN_KINDS);
     return suite_run(suite, argc, argv);
 }

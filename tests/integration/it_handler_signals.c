@@ -102,9 +102,6 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("signals of a handler's programs");
-    TCase *tests = tcase_create("program_has_no_blocked_signals");
-    suite_set_timeout(tests, 60);
-    tcase_add_loop_test(tests, program_has_no_blocked_signals, 0, 2 * WAYS);
-    suite_add_tcase(suite, tests);
+    suite_add_loop(suite, NULL, program_has_no_blocked_signals, 60, 2 * WAYS);
     return suite_run(suite, argc, argv);
 }

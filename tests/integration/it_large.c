@@ -182,14 +182,6 @@ START_TEST(begins_before_it)
 }
 END_TEST
 
-static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tcase = tcase_create(name);
-    suite_set_timeout(tcase, 100);
-    tcase_add_loop_test(tcase, test, 0, count);
-    suite_add_tcase(suite, tcase);
-}
-
 /* Heartbeats stand behind a large event, which takes longer than their answers may. */
 START_TEST(over_a_slow_link)
 {
@@ -296,10 +288,10 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("large");
-    add_loop(suite, "live", live, 8);
-    add_loop(suite, "by_two_names", by_two_names, 2);
-    add_loop(suite, "from_the_history", from_the_history, 6);
-    add_loop(suite, "begins_before_it", begins_before_it, 2);
+    suite_add_loop(suite, NULL, live, 100, 8);
+    suite_add_loop(suite, NULL, by_two_names, 100, 2);
+    suite_add_loop(suite, NULL, from_the_history, 100, 6);
+    suite_add_loop(suite, NULL, begins_before_it, 100, 2);
     suite_add(suite, "over_a_slow_link", over_a_slow_link, 90);
     suite_add(suite, "on_a_slow_server", on_a_slow_server, 90);
     suite_add(suite, "both_slow", on_a_slow_server_behind_a_slow_link, 90);

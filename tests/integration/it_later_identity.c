@@ -349,26 +349,18 @@ START_TEST(listed_across_pages_of_one_time)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tests = tcase_create(name);
-    tcase_add_checked_fixture(tests, setup, teardown);
-    suite_set_timeout(tests, 60);
-    tcase_add_loop_test(tests, test, 0, count);
-    suite_add_tcase(suite, tests);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("identity of scheduled events");
-    add(suite, "identified_by_type_and_id", identified_by_type_and_id, 1);
-    add(suite, "only_an_explicit_time_replaces", only_an_explicit_time_replaces, 1);
-    add(suite, "published_as_by_their_publisher", published_as_by_their_publisher, 2);
-    add(suite, "in_order_with_several_buses", in_order_with_several_buses, 1);
-    add(suite, "recognized_when_published_again", recognized_when_published_again, 1);
-    add(suite, "cancelling_waits_for_replicas", cancelling_waits_for_replicas, 1);
-    add(suite, "beside_the_released_version", beside_the_released_version, 1);
-    add(suite, "denied_events_block_no_others", denied_events_block_no_others, 1);
-    add(suite, "listed_across_pages_of_one_time", listed_across_pages_of_one_time, 1);
+    suite_use_fixture(setup, teardown);
+    suite_add(suite, NULL, identified_by_type_and_id, 60);
+    suite_add(suite, NULL, only_an_explicit_time_replaces, 60);
+    suite_add_loop(suite, NULL, published_as_by_their_publisher, 60, 2);
+    suite_add(suite, NULL, in_order_with_several_buses, 60);
+    suite_add(suite, NULL, recognized_when_published_again, 60);
+    suite_add(suite, NULL, cancelling_waits_for_replicas, 60);
+    suite_add(suite, NULL, beside_the_released_version, 60);
+    suite_add(suite, NULL, denied_events_block_no_others, 60);
+    suite_add(suite, NULL, listed_across_pages_of_one_time, 60);
     return suite_run(suite, argc, argv);
 }

@@ -428,39 +428,29 @@ START_TEST(log_has_the_reason_of_a_failure)
 }
 END_TEST
 
-static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tests = tcase_create(name);
-    suite_set_timeout(tests, 120);
-    tcase_add_checked_fixture(tests, NULL, tear_down);
-    tcase_add_loop_test(tests, test, 0, count);
-    suite_add_tcase(suite, tests);
-}
-
-#define ADD(suite, test, count) add_loop(suite, #test, test, count)
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("loss");
-    ADD(suite, overflow_in_an_outage, 3);
-    ADD(suite, expiry_is_logged_and_still_fails_a_flush, 1);
-    ADD(suite, own_time_to_live_is_no_warning, 1);
-    ADD(suite, batch_that_cannot_be_published, 1);
-    ADD(suite, expired_batch_counts_its_events, 1);
-    ADD(suite, refusal_is_reported_before_close_returns, 1);
-    ADD(suite, in_flight_at_a_disconnection, 1);
-    ADD(suite, in_flight_when_the_bus_is_freed, 1);
-    ADD(suite, end_of_an_outage_is_a_warning_too, 1);
-    ADD(suite, full_backlog, 2);
-    ADD(suite, full_queue_is_logged_once_a_second, 1);
-    ADD(suite, unsubscribing_a_handler, 2);
-    ADD(suite, unsubscribing_from_a_queue, 3);
-    ADD(suite, system_events_left_in_a_queue_are_no_loss, 1);
-    ADD(suite, claim_that_cannot_be_taken, 1);
-    ADD(suite, failing_handler, 3);
-    ADD(suite, failure_names_the_fate_of_its_event, 4);
-    ADD(suite, last_failure_names_the_dead_letter, 3);
-    ADD(suite, log_has_the_reason_of_a_failure, 4);
-    ADD(suite, job_warns_when_it_keeps_failing_or_has_no_retry, 4);
+    suite_use_fixture(NULL, tear_down);
+    suite_add_loop(suite, NULL, overflow_in_an_outage, 120, 3);
+    suite_add(suite, NULL, expiry_is_logged_and_still_fails_a_flush, 120);
+    suite_add(suite, NULL, own_time_to_live_is_no_warning, 120);
+    suite_add(suite, NULL, batch_that_cannot_be_published, 120);
+    suite_add(suite, NULL, expired_batch_counts_its_events, 120);
+    suite_add(suite, NULL, refusal_is_reported_before_close_returns, 120);
+    suite_add(suite, NULL, in_flight_at_a_disconnection, 120);
+    suite_add(suite, NULL, in_flight_when_the_bus_is_freed, 120);
+    suite_add(suite, NULL, end_of_an_outage_is_a_warning_too, 120);
+    suite_add_loop(suite, NULL, full_backlog, 120, 2);
+    suite_add(suite, NULL, full_queue_is_logged_once_a_second, 120);
+    suite_add_loop(suite, NULL, unsubscribing_a_handler, 120, 2);
+    suite_add_loop(suite, NULL, unsubscribing_from_a_queue, 120, 3);
+    suite_add(suite, NULL, system_events_left_in_a_queue_are_no_loss, 120);
+    suite_add(suite, NULL, claim_that_cannot_be_taken, 120);
+    suite_add_loop(suite, NULL, failing_handler, 120, 3);
+    suite_add_loop(suite, NULL, failure_names_the_fate_of_its_event, 120, 4);
+    suite_add_loop(suite, NULL, last_failure_names_the_dead_letter, 120, 3);
+    suite_add_loop(suite, NULL, log_has_the_reason_of_a_failure, 120, 4);
+    suite_add_loop(suite, NULL, job_warns_when_it_keeps_failing_or_has_no_retry, 120, 4);
     return suite_run(suite, argc, argv);
 }

@@ -168,25 +168,15 @@ START_TEST(the_wait_is_limited)
 }
 END_TEST
 
-static TCase *add_loop(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tests = tcase_create(name);
-    suite_set_timeout(tests, 120);
-    tcase_add_checked_fixture(tests, set_up, tear_down);
-    tcase_add_loop_test(tests, test, 0, count);
-    suite_add_tcase(suite, tests);
-    return tests;
-}
-
-#define ADD(suite, test, count) add_loop(suite, #test, test, count)
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("one shot");
-    ADD(suite, closing_connects_and_sends, 2);
-    ADD(suite, closing_succeeds_if_the_attempt_fails, 1);
-    ADD(suite, closing_succeeds_if_the_attempt_hangs, 1);
-    ADD(suite, closing_succeeds_if_redis_acknowledges_nothing, 2);
-    suite_realtime(ADD(suite, the_wait_is_limited, sizeof waits / sizeof *waits));
+    suite_use_fixture(set_up, tear_down);
+    suite_add_loop(suite, NULL, closing_connects_and_sends, 120, 2);
+    suite_add(suite, NULL, closing_succeeds_if_the_attempt_fails, 120);
+    suite_add(suite, NULL, closing_succeeds_if_the_attempt_hangs, 120);
+    suite_add_loop(suite, NULL, closing_succeeds_if_redis_acknowledges_nothing, 120, 2);
+    suite_realtime(
+        suite_add_loop(suite, NULL, the_wait_is_limited, 120, sizeof waits / sizeof *waits));
     return suite_run(suite, argc, argv);
 }

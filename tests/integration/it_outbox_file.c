@@ -276,10 +276,7 @@ int main(int argc, char **argv)
         return publish_until_killed(argv);
     Suite *suite = suite_create("outbox file");
     suite_add(suite, "killed_again_and_again", killed_again_and_again, 3600);
-    TCase *closed = tcase_create("closed_in_an_outage");
-    suite_set_timeout(closed, 60);
-    tcase_add_loop_test(closed, closed_in_an_outage, 0, 2);
-    suite_add_tcase(suite, closed);
+    suite_add_loop(suite, NULL, closed_in_an_outage, 60, 2);
     suite_add(suite, "close_releases_the_file", close_releases_the_file, 60);
     suite_add(suite, "published_later", published_later, 60);
     suite_add(suite, "refused_with_a_sentence", refused_with_a_sentence, 60);

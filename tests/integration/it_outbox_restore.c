@@ -464,32 +464,24 @@ START_TEST(truncated_while_open)
 }
 END_TEST
 
-static void add(Suite *suite, const TTest *test, int loops)
-{
-    TCase *tests = tcase_create(test->name);
-    suite_set_timeout(tests, 90);
-    tcase_add_checked_fixture(tests, begin, end);
-    tcase_add_loop_test(tests, test, 0, loops);
-    suite_add_tcase(suite, tests);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("outbox restore");
-    add(suite, group_gets_events_without_history, 1);
-    add(suite, backlog_limit_does_not_discard_restored_events, 3);
-    add(suite, earlier_refusal_stands_and_causes_a_gap, 1);
-    add(suite, ttl_ends_after_restart, 1);
-    add(suite, drop_oldest_drops_restored_events_first, 1);
-    add(suite, backlog_above_a_lowered_limit_is_sent_whole, 2);
-    add(suite, new_events_displace_a_large_backlog_one_by_one, 1);
-    add(suite, raised_limit_applies_despite_a_backlog, 1);
-    add(suite, local_only_bus_warns_of_a_backlog, 3);
-    add(suite, sent_without_scripts, 1);
-    add(suite, sent_by_changed_settings, sizeof changes / sizeof changes[0]);
-    add(suite, type_attribute_does_not_change_the_channel, 1);
-    add(suite, one_type_in_a_cluster_has_the_whole_capacity, 1);
-    add(suite, unanswered_events_do_not_block_drop_oldest, 1);
-    add(suite, truncated_while_open, 2);
+    suite_use_fixture(begin, end);
+    suite_add(suite, NULL, group_gets_events_without_history, 90);
+    suite_add_loop(suite, NULL, backlog_limit_does_not_discard_restored_events, 90, 3);
+    suite_add(suite, NULL, earlier_refusal_stands_and_causes_a_gap, 90);
+    suite_add(suite, NULL, ttl_ends_after_restart, 90);
+    suite_add(suite, NULL, drop_oldest_drops_restored_events_first, 90);
+    suite_add_loop(suite, NULL, backlog_above_a_lowered_limit_is_sent_whole, 90, 2);
+    suite_add(suite, NULL, new_events_displace_a_large_backlog_one_by_one, 90);
+    suite_add(suite, NULL, raised_limit_applies_despite_a_backlog, 90);
+    suite_add_loop(suite, NULL, local_only_bus_warns_of_a_backlog, 90, 3);
+    suite_add(suite, NULL, sent_without_scripts, 90);
+    suite_add_loop(suite, NULL, sent_by_changed_settings, 90, sizeof changes / sizeof changes[0]);
+    suite_add(suite, NULL, type_attribute_does_not_change_the_channel, 90);
+    suite_add(suite, NULL, one_type_in_a_cluster_has_the_whole_capacity, 90);
+    suite_add(suite, NULL, unanswered_events_do_not_block_drop_oldest, 90);
+    suite_add_loop(suite, NULL, truncated_while_open, 90, 2);
     return suite_run(suite, argc, argv);
 }

@@ -109,10 +109,7 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("outbox sync");
-    TCase *tests = tcase_create("failed_sync_fails_the_publish");
-    suite_set_timeout(tests, 60);
-    tcase_add_loop_test(tests, failed_sync_fails_the_publish, 0, 2);
-    suite_add_tcase(suite, tests);
+    suite_add_loop(suite, NULL, failed_sync_fails_the_publish, 60, 2);
     suite_add(suite, "only_accepted_events_are_sent", only_accepted_events_are_sent, 60);
     return suite_run(suite, argc, argv);
 }

@@ -266,18 +266,12 @@ int main(int argc, char **argv)
     suite_add(suite, "recovery_reads_smaller_pages", recovery_reads_smaller_pages, 90);
     suite_add(suite, "recovery_skips_only_events_above_the_limit",
               recovery_skips_only_events_above_the_limit, 90);
-    TCase *replays = tcase_create("replay_skips_only_events_above_the_limit");
-    suite_set_timeout(replays, 90);
-    tcase_add_loop_test(replays, replay_skips_only_events_above_the_limit, 0,
-                        sizeof readers / sizeof *readers);
-    suite_add_tcase(suite, replays);
+    suite_add_loop(suite, NULL, replay_skips_only_events_above_the_limit, 90,
+                   sizeof readers / sizeof *readers);
     suite_add(suite, "flapping_link_skips_nothing", flapping_link_skips_nothing, 90);
     suite_add(suite, "history_query_names_the_limit", history_query_names_the_limit, 90);
     suite_add(suite, "group_reads_fewer_entries", group_reads_fewer_entries, 90);
-    TCase *jobs = tcase_create("job_above_the_limit_is_a_dead_letter");
-    suite_set_timeout(jobs, 90);
-    tcase_add_loop_test(jobs, job_above_the_limit_is_a_dead_letter, 0,
-                        sizeof groups / sizeof *groups);
-    suite_add_tcase(suite, jobs);
+    suite_add_loop(suite, NULL, job_above_the_limit_is_a_dead_letter, 90,
+                   sizeof groups / sizeof *groups);
     return suite_run(suite, argc, argv);
 }

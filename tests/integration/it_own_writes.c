@@ -450,34 +450,25 @@ START_TEST(queries_flush_no_batches)
 }
 END_TEST
 
-static TCase *add(Suite *suite, const TTest *test, int count)
-{
-    TCase *tests = tcase_create(test->name);
-    tcase_add_checked_fixture(tests, setup, teardown);
-    suite_set_timeout(tests, 60);
-    tcase_add_loop_test(tests, test, 0, count);
-    suite_add_tcase(suite, tests);
-    return tests;
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("own writes");
-    add(suite, from_a_handler, 4);
-    add(suite, before_the_first_connection, 1);
-    add(suite, an_event_that_was_replaced_is_not_cancelled, 1);
-    add(suite, a_disconnected_bus_cancels_nothing, 1);
-    add(suite, refused_events_do_not_delay_it, 1);
-    add(suite, waits_for_an_unanswered_event, 1);
-    add(suite, repeated_without_cancelling_a_later_event, 1);
-    add(suite, repeated_for_replicas_without_cancelling_a_later_event, 1);
-    add(suite, not_resent_after_a_failover, CASES);
-    add(suite, removed_from_the_outbox_file, 1);
-    add(suite, closing_completes_the_calls_that_wait, 1);
-    add(suite, in_a_cluster, 1);
-    add(suite, queries_see_earlier_events, 2);
-    add(suite, queries_do_not_wait_for_a_full_redis, 2);
-    suite_realtime(add(suite, queries_wait_for_half_their_timeout, 1));
-    add(suite, queries_flush_no_batches, 1);
+    suite_use_fixture(setup, teardown);
+    suite_add_loop(suite, NULL, from_a_handler, 60, 4);
+    suite_add(suite, NULL, before_the_first_connection, 60);
+    suite_add(suite, NULL, an_event_that_was_replaced_is_not_cancelled, 60);
+    suite_add(suite, NULL, a_disconnected_bus_cancels_nothing, 60);
+    suite_add(suite, NULL, refused_events_do_not_delay_it, 60);
+    suite_add(suite, NULL, waits_for_an_unanswered_event, 60);
+    suite_add(suite, NULL, repeated_without_cancelling_a_later_event, 60);
+    suite_add(suite, NULL, repeated_for_replicas_without_cancelling_a_later_event, 60);
+    suite_add_loop(suite, NULL, not_resent_after_a_failover, 60, CASES);
+    suite_add(suite, NULL, removed_from_the_outbox_file, 60);
+    suite_add(suite, NULL, closing_completes_the_calls_that_wait, 60);
+    suite_add(suite, NULL, in_a_cluster, 60);
+    suite_add_loop(suite, NULL, queries_see_earlier_events, 60, 2);
+    suite_add_loop(suite, NULL, queries_do_not_wait_for_a_full_redis, 60, 2);
+    suite_realtime(suite_add(suite, NULL, queries_wait_for_half_their_timeout, 60));
+    suite_add(suite, NULL, queries_flush_no_batches, 60);
     return suite_run(suite, argc, argv);
 }

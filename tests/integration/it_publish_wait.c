@@ -300,30 +300,20 @@ START_TEST(closing_or_unsubscribing_ends_the_wait)
 }
 END_TEST
 
-static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tests = tcase_create(name);
-    suite_set_timeout(tests, 120);
-    tcase_add_checked_fixture(tests, NULL, tear_down);
-    tcase_add_loop_test(tests, test, 0, count);
-    suite_add_tcase(suite, tests);
-}
-
-#define ADD(suite, test, count) add_loop(suite, #test, test, count)
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("publish_wait");
-    ADD(suite, local_events_arrive_whole, 5);
-    ADD(suite, remote_events_arrive_whole, 2);
-    ADD(suite, full_backlog_fails_after_the_wait, 1);
-    ADD(suite, full_outbox_fails_after_the_wait, 1);
-    ADD(suite, explicit_policy_never_holds_up, 2);
-    ADD(suite, event_larger_than_the_outbox_fails_at_once, 2);
-    ADD(suite, batches_are_refused_before_any_is_dropped, 1);
-    ADD(suite, no_wait_fails_at_once, 1);
-    ADD(suite, handler_that_would_deadlock_fails_at_once, 3);
-    ADD(suite, consumer_of_the_full_queue_fails_at_once, 1);
-    ADD(suite, closing_or_unsubscribing_ends_the_wait, 2);
+    suite_use_fixture(NULL, tear_down);
+    suite_add_loop(suite, NULL, local_events_arrive_whole, 120, 5);
+    suite_add_loop(suite, NULL, remote_events_arrive_whole, 120, 2);
+    suite_add(suite, NULL, full_backlog_fails_after_the_wait, 120);
+    suite_add(suite, NULL, full_outbox_fails_after_the_wait, 120);
+    suite_add_loop(suite, NULL, explicit_policy_never_holds_up, 120, 2);
+    suite_add_loop(suite, NULL, event_larger_than_the_outbox_fails_at_once, 120, 2);
+    suite_add(suite, NULL, batches_are_refused_before_any_is_dropped, 120);
+    suite_add(suite, NULL, no_wait_fails_at_once, 120);
+    suite_add_loop(suite, NULL, handler_that_would_deadlock_fails_at_once, 120, 3);
+    suite_add(suite, NULL, consumer_of_the_full_queue_fails_at_once, 120);
+    suite_add_loop(suite, NULL, closing_or_unsubscribing_ends_the_wait, 120, 2);
     return suite_run(suite, argc, argv);
 }

@@ -263,9 +263,6 @@ int main(int argc, char **argv)
     suite_add(suite, "failure_replaces_the_timeout", failure_replaces_the_timeout, 90);
     suite_add(suite, "request_reaches_an_unknown_group", request_reaches_an_unknown_group, 90);
     suite_add_realtime(suite, "realtime", failure_replaces_the_timeout_of_a_waiting_thread, 90);
-    TCase *queues = tcase_create("last_attempt_follows_the_deadline");
-    suite_set_timeout(queues, 90);
-    tcase_add_loop_test(queues, last_attempt_follows_the_deadline, 0, 2);
-    suite_add_tcase(suite, queues);
+    suite_add_loop(suite, NULL, last_attempt_follows_the_deadline, 90, 2);
     return suite_run(suite, argc, argv);
 }

@@ -127,11 +127,8 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("restart empty");
-    TCase *tests = tcase_create("jobs_from_the_outbox_reach_the_group");
-    suite_set_timeout(tests, 90);
-    tcase_add_loop_test(tests, jobs_from_the_outbox_reach_the_group, 0,
-                        sizeof cases / sizeof cases[0]);
-    suite_add_tcase(suite, tests);
+    suite_add_loop(suite, NULL, jobs_from_the_outbox_reach_the_group, 90,
+                   sizeof cases / sizeof cases[0]);
     suite_add(suite, "surviving_history_is_not_repeated", surviving_history_is_not_repeated, 90);
     return suite_run(suite, argc, argv);
 }

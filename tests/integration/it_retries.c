@@ -746,36 +746,31 @@ START_TEST(option_is_refused)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tcase = tcase_create(name);
-    suite_set_timeout(tcase, 120);
-    tcase_add_loop_test(tcase, test, 0, count);
-    suite_add_tcase(suite, tcase);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("retries");
-    add(suite, "redeploy", redeployed_projection_ends_complete_and_in_order, KINDS);
-    add(suite, "cluster", projection_in_a_cluster, 2);
-    add(suite, "skip", event_is_skipped_after_its_last_retry_or_a_rejection, KINDS);
-    add(suite, "delay", handler_chooses_the_delay, 2);
-    add(suite, "schedule", only_endless_retries_have_a_short_delay, EVB_COUNT(schedules));
-    add(suite, "passing", passing_failure_is_no_stall, 1);
-    add(suite, "no_room", lack_of_room_uses_no_retry, KINDS);
-    add(suite, "lead", other_keys_continue_for_a_bounded_number_of_events, 2);
-    add(suite, "not_retried", polls_and_requests_are_not_retried, 2);
-    add(suite, "takeover", former_holder_does_not_retry, KINDS);
-    add(suite, "expiry", holder_resumes_in_order_after_its_lease_has_expired, KINDS);
-    add(suite, "unsubscribe", unsubscribing_leaves_the_event_to_the_successor, KINDS);
-    add(suite, "free", bus_can_be_freed_during_a_backoff, KINDS);
-    add(suite, "unstored", unstored_event_gets_a_last_attempt_at_close, KINDS);
-    add(suite, "operator", operator_skips_only_a_failing_event, KINDS);
-    add(suite, "operator_limit", skipped_event_does_not_count_towards_the_limit, 1);
-    add(suite, "operator_cluster", operator_skips_in_a_cluster, 2);
-    add(suite, "operator_running", skip_is_not_confirmed_during_an_attempt, 1);
-    add(suite, "operator_tool", tool_finds_and_skips_a_held_event_on_a_full_redis, 1);
-    add(suite, "options", option_is_refused, sizeof refused / sizeof *refused);
+    suite_add_loop(suite, "redeploy", redeployed_projection_ends_complete_and_in_order, 120, KINDS);
+    suite_add_loop(suite, "cluster", projection_in_a_cluster, 120, 2);
+    suite_add_loop(suite, "skip", event_is_skipped_after_its_last_retry_or_a_rejection, 120, KINDS);
+    suite_add_loop(suite, "delay", handler_chooses_the_delay, 120, 2);
+    suite_add_loop(suite, "schedule", only_endless_retries_have_a_short_delay, 120,
+                   EVB_COUNT(schedules));
+    suite_add(suite, "passing", passing_failure_is_no_stall, 120);
+    suite_add_loop(suite, "no_room", lack_of_room_uses_no_retry, 120, KINDS);
+    suite_add_loop(suite, "lead", other_keys_continue_for_a_bounded_number_of_events, 120, 2);
+    suite_add_loop(suite, "not_retried", polls_and_requests_are_not_retried, 120, 2);
+    suite_add_loop(suite, "takeover", former_holder_does_not_retry, 120, KINDS);
+    suite_add_loop(suite, "expiry", holder_resumes_in_order_after_its_lease_has_expired, 120,
+                   KINDS);
+    suite_add_loop(suite, "unsubscribe", unsubscribing_leaves_the_event_to_the_successor, 120,
+                   KINDS);
+    suite_add_loop(suite, "free", bus_can_be_freed_during_a_backoff, 120, KINDS);
+    suite_add_loop(suite, "unstored", unstored_event_gets_a_last_attempt_at_close, 120, KINDS);
+    suite_add_loop(suite, "operator", operator_skips_only_a_failing_event, 120, KINDS);
+    suite_add(suite, "operator_limit", skipped_event_does_not_count_towards_the_limit, 120);
+    suite_add_loop(suite, "operator_cluster", operator_skips_in_a_cluster, 120, 2);
+    suite_add(suite, "operator_running", skip_is_not_confirmed_during_an_attempt, 120);
+    suite_add(suite, "operator_tool", tool_finds_and_skips_a_held_event_on_a_full_redis, 120);
+    suite_add_loop(suite, "options", option_is_refused, 120, sizeof refused / sizeof *refused);
     return suite_run(suite, argc, argv);
 }

@@ -926,43 +926,40 @@ START_TEST(successor_repeats_little_after_a_refusal)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *one = tcase_create(name);
-    tcase_add_checked_fixture(one, set_up, tear_down);
-    suite_set_timeout(one, 60);
-    tcase_add_loop_test(one, test, 0, count);
-    suite_add_tcase(suite, one);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("room");
-    add(suite, "backlog", full_backlog_costs_no_input, WORKERS);
-    add(suite, "ordered", ordered_group_keeps_its_order, 1);
-    add(suite, "outbox", full_outbox_costs_no_input, KINDS + 2);
-    add(suite, "unawaited", output_that_inputs_do_not_wait_for_costs_no_input, KINDS + 2);
-    add(suite, "file", full_outbox_with_a_file_costs_no_input, KINDS);
-    add(suite, "outage", overflow_in_an_outage_redelivers_the_input, 2 * KINDS);
-    add(suite, "close", closing_leaves_the_inputs_to_the_next_process, KINDS);
-    add(suite, "ignored", handler_that_ignores_the_refusal_is_not_paused, KINDS);
-    add(suite, "poison", job_that_fails_for_its_own_reason_is_still_buried, 1);
-    add(suite, "optional", optional_receiver_does_not_stop_the_subscription, WORKERS - 1);
-    add(suite, "once", one_ignored_refusal_does_not_make_the_output_optional, KINDS);
-    add(suite, "burst", burst_of_another_publisher_costs_no_input, 1);
-    add(suite, "pull", pull_of_several_jobs_gets_smaller, 1);
-    add(suite, "bulk", inputs_get_their_share_beside_a_bulk_publisher, KINDS);
-    add(suite, "starved", starved_subscription_is_degraded, 1);
-    add(suite, "retried", failure_after_a_successful_retry_uses_an_attempt, 1);
-    add(suite, "retried", event_with_another_id_is_no_retry, 1);
-    add(suite, "alone", call_that_alone_overflows_the_outbox_is_buried, 2);
-    add(suite, "collide", calls_that_alone_overflow_a_backlog_end_although_their_ids_collide, 1);
-    add(suite, "busy", call_that_alone_overflows_a_backlog_ends_in_busy_traffic, KINDS);
-    add(suite, "own", subscription_does_not_wait_for_its_own_backlog, 1);
-    add(suite, "long", long_call_holds_up_no_other_input, 3);
-    add(suite, "claims", paused_subscription_releases_its_claims, 2);
-    add(suite, "open_batch", pause_does_not_wait_for_an_open_batch, 1);
-    add(suite, "ways", each_way_of_publishing_is_redelivered_until_it_proves_too_large, 2 * WAYS);
-    add(suite, "successor", successor_repeats_little_after_a_refusal, 2 * HOLDERS);
+    suite_use_fixture(set_up, tear_down);
+    suite_add_loop(suite, "backlog", full_backlog_costs_no_input, 60, WORKERS);
+    suite_add(suite, "ordered", ordered_group_keeps_its_order, 60);
+    suite_add_loop(suite, "outbox", full_outbox_costs_no_input, 60, KINDS + 2);
+    suite_add_loop(suite, "unawaited", output_that_inputs_do_not_wait_for_costs_no_input, 60,
+                   KINDS + 2);
+    suite_add_loop(suite, "file", full_outbox_with_a_file_costs_no_input, 60, KINDS);
+    suite_add_loop(suite, "outage", overflow_in_an_outage_redelivers_the_input, 60, 2 * KINDS);
+    suite_add_loop(suite, "close", closing_leaves_the_inputs_to_the_next_process, 60, KINDS);
+    suite_add_loop(suite, "ignored", handler_that_ignores_the_refusal_is_not_paused, 60, KINDS);
+    suite_add(suite, "poison", job_that_fails_for_its_own_reason_is_still_buried, 60);
+    suite_add_loop(suite, "optional", optional_receiver_does_not_stop_the_subscription, 60,
+                   WORKERS - 1);
+    suite_add_loop(suite, "once", one_ignored_refusal_does_not_make_the_output_optional, 60, KINDS);
+    suite_add(suite, "burst", burst_of_another_publisher_costs_no_input, 60);
+    suite_add(suite, "pull", pull_of_several_jobs_gets_smaller, 60);
+    suite_add_loop(suite, "bulk", inputs_get_their_share_beside_a_bulk_publisher, 60, KINDS);
+    suite_add(suite, "starved", starved_subscription_is_degraded, 60);
+    suite_add(suite, "retried", failure_after_a_successful_retry_uses_an_attempt, 60);
+    suite_add(suite, "retried", event_with_another_id_is_no_retry, 60);
+    suite_add_loop(suite, "alone", call_that_alone_overflows_the_outbox_is_buried, 60, 2);
+    suite_add(suite, "collide", calls_that_alone_overflow_a_backlog_end_although_their_ids_collide,
+              60);
+    suite_add_loop(suite, "busy", call_that_alone_overflows_a_backlog_ends_in_busy_traffic, 60,
+                   KINDS);
+    suite_add(suite, "own", subscription_does_not_wait_for_its_own_backlog, 60);
+    suite_add_loop(suite, "long", long_call_holds_up_no_other_input, 60, 3);
+    suite_add_loop(suite, "claims", paused_subscription_releases_its_claims, 60, 2);
+    suite_add(suite, "open_batch", pause_does_not_wait_for_an_open_batch, 60);
+    suite_add_loop(suite, "ways", each_way_of_publishing_is_redelivered_until_it_proves_too_large,
+                   60, 2 * WAYS);
+    suite_add_loop(suite, "successor", successor_repeats_little_after_a_refusal, 60, 2 * HOLDERS);
     return suite_run(suite, argc, argv);
 }

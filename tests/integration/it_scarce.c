@@ -36,20 +36,11 @@ START_TEST(descriptors)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test)
-{
-    TCase *tests = tcase_create(name);
-    suite_set_timeout(tests, 200);
-    tcase_add_unchecked_fixture(tests, scarce_learn, NULL);
-    tcase_add_test(tests, test);
-    suite_add_tcase(suite, tests);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("scarce");
-    add(suite, "memory", memory);
-    add(suite, "system_calls", system_calls);
-    add(suite, "descriptors", descriptors);
+    tcase_add_unchecked_fixture(suite_add(suite, NULL, memory, 200), scarce_learn, NULL);
+    tcase_add_unchecked_fixture(suite_add(suite, NULL, system_calls, 200), scarce_learn, NULL);
+    tcase_add_unchecked_fixture(suite_add(suite, NULL, descriptors, 200), scarce_learn, NULL);
     return suite_run(suite, argc, argv);
 }

@@ -188,14 +188,6 @@ START_TEST(a_refused_environment_is_told)
 }
 END_TEST
 
-static void add_loop(Suite *suite, const char *name, const TTest *test)
-{
-    TCase *tcase = tcase_create(name);
-    suite_set_timeout(tcase, 20);
-    tcase_add_loop_test(tcase, test, 0, 2);
-    suite_add_tcase(suite, tcase);
-}
-
 /* ---- variables that may be meant for another client ---- */
 
 static const struct {
@@ -242,13 +234,10 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("settings");
     suite_add(suite, "no_bus_because_of_a_setting", no_bus_because_of_a_setting, 10);
     suite_add(suite, "no_event_because_of_its_type", no_event_because_of_its_type, 10);
-    add_loop(suite, "misspelt_variables_are_named", misspelt_variables_are_named);
+    suite_add_loop(suite, NULL, misspelt_variables_are_named, 20, 2);
     suite_add(suite, "variables_of_others_are_not", variables_of_others_are_not, 20);
-    add_loop(suite, "a_refused_environment_is_told", a_refused_environment_is_told);
-    TCase *variables = tcase_create("failed_connection_names_the_variable");
-    suite_set_timeout(variables, 30);
-    tcase_add_loop_test(variables, failed_connection_names_the_variable, 0,
-                        sizeof switches / sizeof switches[0]);
-    suite_add_tcase(suite, variables);
+    suite_add_loop(suite, NULL, a_refused_environment_is_told, 20, 2);
+    suite_add_loop(suite, NULL, failed_connection_names_the_variable, 30,
+                   sizeof switches / sizeof switches[0]);
     return suite_run(suite, argc, argv);
 }

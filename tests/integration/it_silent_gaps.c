@@ -662,38 +662,31 @@ START_TEST(running_holder_restores_its_checkpoint)
 }
 END_TEST
 
-static void add(Suite *suite, const char *name, const TTest *test, int rounds)
-{
-    TCase *tests = tcase_create(name);
-    suite_set_timeout(tests, 60);
-    tcase_add_loop_test(tests, test, 0, rounds);
-    suite_add_tcase(suite, tests);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("silent_gaps");
-    add(suite, "expiry", expiry_is_a_gap_for_matching_subscribers, KINDS);
-    add(suite, "overflow", overflow_is_a_gap, 2);
-    add(suite, "reconnecting", reconnecting_subscriber_gets_the_gap, 1);
-    add(suite, "restarted", restarted_subscriber_gets_the_gap, KINDS);
-    add(suite, "known_before", loss_known_before_the_restart_is_a_gap, KINDS - 1);
-    add(suite, "successor", successor_gets_a_gap_once, 1);
-    add(suite, "new", new_subscriber_gets_no_gap, KINDS);
-    add(suite, "late_record", loss_is_recorded_after_the_checkpoint_has_passed_it, KINDS - 1);
-    add(suite, "later", later_subscriber_gets_no_gap_after_a_restart, 2 * KINDS);
-    add(suite, "from", option_from_is_the_start, sizeof starts / sizeof *starts);
-    add(suite, "position", position_may_continue_an_earlier_subscription, 1);
-    add(suite, "unknown_start", unknown_start_hides_no_loss, 2 * (KINDS - 1));
-    add(suite, "sharded", start_counts_in_a_sharded_cluster, 4);
-    add(suite, "own_ttl_or_report", own_ttl_or_report_is_no_gap, 1);
-    add(suite, "follow_ups", follow_ups_beyond_the_outbox_are_a_gap, KINDS - 1);
-    add(suite, "demotion", demotion_is_a_gap_for_the_unstored_types, 1);
-    add(suite, "bounded", record_is_bounded_and_covers_every_type, 1);
-    add(suite, "malformed", malformed_or_old_record_is_replaced, 3);
-    add(suite, "excluded", outage_is_a_gap_for_excluded_types, 1);
-    add(suite, "evicted", evicted_checkpoint_is_a_gap, 2);
-    add(suite, "deleted", deleted_durable_is_no_gap, 1);
-    add(suite, "running_holder", running_holder_restores_its_checkpoint, 2);
+    suite_add_loop(suite, "expiry", expiry_is_a_gap_for_matching_subscribers, 60, KINDS);
+    suite_add_loop(suite, "overflow", overflow_is_a_gap, 60, 2);
+    suite_add(suite, "reconnecting", reconnecting_subscriber_gets_the_gap, 60);
+    suite_add_loop(suite, "restarted", restarted_subscriber_gets_the_gap, 60, KINDS);
+    suite_add_loop(suite, "known_before", loss_known_before_the_restart_is_a_gap, 60, KINDS - 1);
+    suite_add(suite, "successor", successor_gets_a_gap_once, 60);
+    suite_add_loop(suite, "new", new_subscriber_gets_no_gap, 60, KINDS);
+    suite_add_loop(suite, "late_record", loss_is_recorded_after_the_checkpoint_has_passed_it, 60,
+                   KINDS - 1);
+    suite_add_loop(suite, "later", later_subscriber_gets_no_gap_after_a_restart, 60, 2 * KINDS);
+    suite_add_loop(suite, "from", option_from_is_the_start, 60, sizeof starts / sizeof *starts);
+    suite_add(suite, "position", position_may_continue_an_earlier_subscription, 60);
+    suite_add_loop(suite, "unknown_start", unknown_start_hides_no_loss, 60, 2 * (KINDS - 1));
+    suite_add_loop(suite, "sharded", start_counts_in_a_sharded_cluster, 60, 4);
+    suite_add(suite, "own_ttl_or_report", own_ttl_or_report_is_no_gap, 60);
+    suite_add_loop(suite, "follow_ups", follow_ups_beyond_the_outbox_are_a_gap, 60, KINDS - 1);
+    suite_add(suite, "demotion", demotion_is_a_gap_for_the_unstored_types, 60);
+    suite_add(suite, "bounded", record_is_bounded_and_covers_every_type, 60);
+    suite_add_loop(suite, "malformed", malformed_or_old_record_is_replaced, 60, 3);
+    suite_add(suite, "excluded", outage_is_a_gap_for_excluded_types, 60);
+    suite_add_loop(suite, "evicted", evicted_checkpoint_is_a_gap, 60, 2);
+    suite_add(suite, "deleted", deleted_durable_is_no_gap, 60);
+    suite_add_loop(suite, "running_holder", running_holder_restores_its_checkpoint, 60, 2);
     return suite_run(suite, argc, argv);
 }

@@ -449,20 +449,18 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("status");
-#define ADD(test) suite_add(suite, #test, test, 60)
-    ADD(lists_a_standalone_server);
-    ADD(lists_a_sharded_cluster);
-    ADD(pattern_group_member_is_listed_once);
-    ADD(lists_a_master_behind_sentinels);
-    ADD(a_small_backlog_has_a_lag);
-    ADD(refused_status_channel_does_not_degrade);
-    ADD(simultaneous_requesters_get_complete_lists);
-    ADD(tool_shows_losses_leaders_and_retention);
-    ADD(tool_lists_200_buses);
-#define ADD_REALTIME(test) suite_add_realtime(suite, #test, test, 60)
-    ADD_REALTIME(tool_lists_200_buses_within_2_seconds);
+    suite_add(suite, NULL, lists_a_standalone_server, 60);
+    suite_add(suite, NULL, lists_a_sharded_cluster, 60);
+    suite_add(suite, NULL, pattern_group_member_is_listed_once, 60);
+    suite_add(suite, NULL, lists_a_master_behind_sentinels, 60);
+    suite_add(suite, NULL, a_small_backlog_has_a_lag, 60);
+    suite_add(suite, NULL, refused_status_channel_does_not_degrade, 60);
+    suite_add(suite, NULL, simultaneous_requesters_get_complete_lists, 60);
+    suite_add(suite, NULL, tool_shows_losses_leaders_and_retention, 60);
+    suite_add(suite, NULL, tool_lists_200_buses, 60);
+    suite_add_realtime(suite, NULL, tool_lists_200_buses_within_2_seconds, 60);
     /* In these, the wait must expire, and only after everybody else has answered. */
-    ADD_REALTIME(unsharded_cluster_includes_buses_on_other_nodes);
-    ADD_REALTIME(blocked_loop_is_silent);
+    suite_add_realtime(suite, NULL, unsharded_cluster_includes_buses_on_other_nodes, 60);
+    suite_add_realtime(suite, NULL, blocked_loop_is_silent, 60);
     return suite_run(suite, argc, argv);
 }

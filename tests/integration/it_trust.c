@@ -281,23 +281,16 @@ START_TEST(flush_after_starting_at_a_future_time)
 }
 END_TEST
 
-static void add_loop(Suite *suite, const char *name, const TTest *test, int count)
-{
-    TCase *tcase = tcase_create(name);
-    suite_set_timeout(tcase, 60);
-    tcase_add_loop_test(tcase, test, 0, count);
-    suite_add_tcase(suite, tcase);
-}
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("trust");
-    add_loop(suite, "places_to_come", places_to_come, 15);
-    add_loop(suite, "places_that_are_kept", places_that_are_kept, 2);
-    add_loop(suite, "a_place_beyond_the_end", a_place_beyond_the_end, 2);
-    add_loop(suite, "numbers_of_others", numbers_of_others, 10);
-    add_loop(suite, "the_servers_clock_was_set_back", the_servers_clock_was_set_back, 5);
-    add_loop(suite, "flush_soon_after_reading", flush_soon_after_reading_future_positions, 6);
-    add_loop(suite, "flush_after_starting", flush_after_starting_at_a_future_time, 1);
+    suite_add_loop(suite, NULL, places_to_come, 60, 15);
+    suite_add_loop(suite, NULL, places_that_are_kept, 60, 2);
+    suite_add_loop(suite, NULL, a_place_beyond_the_end, 60, 2);
+    suite_add_loop(suite, NULL, numbers_of_others, 60, 10);
+    suite_add_loop(suite, NULL, the_servers_clock_was_set_back, 60, 5);
+    suite_add_loop(suite, "flush_soon_after_reading", flush_soon_after_reading_future_positions, 60,
+                   6);
+    suite_add(suite, "flush_after_starting", flush_after_starting_at_a_future_time, 60);
     return suite_run(suite, argc, argv);
 }

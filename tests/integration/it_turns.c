@@ -146,11 +146,8 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("turns");
-    TCase *room = tcase_create("room");
-    suite_set_timeout(room, 120);
-    tcase_add_loop_test(room, slow_jobs_are_rarely_repeated, 0,
-                        sizeof workloads / sizeof *workloads);
-    suite_add_tcase(suite, room);
+    suite_add_loop(suite, "room", slow_jobs_are_rarely_repeated, 120,
+                   sizeof workloads / sizeof *workloads);
     suite_add(suite, "copy", copying_group_runs_beside_a_slow_handler, 120);
     return suite_run(suite, argc, argv);
 }

@@ -157,9 +157,6 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("two_masters");
-    TCase *tcase = tcase_create("two_masters");
-    suite_set_timeout(tcase, 60);
-    tcase_add_loop_test(tcase, what_only_the_new_one_has, 0, 20);
-    suite_add_tcase(suite, tcase);
+    suite_add_loop(suite, "two_masters", what_only_the_new_one_has, 60, 20);
     return suite_run(suite, argc, argv);
 }

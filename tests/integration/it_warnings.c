@@ -563,28 +563,27 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("warnings");
-#define ADD(test) suite_add(suite, #test, test, 90)
-    ADD(requests_name_the_workers);
-    ADD(requests_without_a_timeout_are_diagnosed);
-    ADD(requests_with_a_free_thread_are_not_blamed);
-    ADD(observer_is_not_blamed_for_a_silent_responder);
-    ADD(observer_is_not_blamed_for_a_remote_responder);
-    ADD(durable_name_twice);
-    ADD(durable_standby_and_successor_are_healthy);
-    ADD(cycle_that_fills_the_outbox_is_named);
-    ADD(cycle_of_two_handlers_is_named);
-    ADD(cycle_that_ends_is_not_reported);
-    ADD(cycle_of_a_queue_consumer_is_named);
-    ADD(cycle_of_named_inputs_is_named);
-    ADD(producer_that_also_pulls_is_no_cycle);
-    ADD(producer_that_names_a_kept_event_is_no_cycle);
-    ADD(cycle_is_not_blamed_for_another_flood);
-    ADD(leader_that_stops_polling);
-    ADD(follower_has_no_polls_to_lose);
-    ADD(publisher_reports_a_flushed_redis);
-    ADD(separators_in_settings);
-    ADD(separators_in_single_settings);
-    ADD(separators_in_options);
-    ADD(distinct_warnings_do_not_hide_each_other);
+    suite_add(suite, NULL, requests_name_the_workers, 90);
+    suite_add(suite, NULL, requests_without_a_timeout_are_diagnosed, 90);
+    suite_add(suite, NULL, requests_with_a_free_thread_are_not_blamed, 90);
+    suite_add(suite, NULL, observer_is_not_blamed_for_a_silent_responder, 90);
+    suite_add(suite, NULL, observer_is_not_blamed_for_a_remote_responder, 90);
+    suite_add(suite, NULL, durable_name_twice, 90);
+    suite_add(suite, NULL, durable_standby_and_successor_are_healthy, 90);
+    suite_add(suite, NULL, cycle_that_fills_the_outbox_is_named, 90);
+    suite_add(suite, NULL, cycle_of_two_handlers_is_named, 90);
+    suite_add(suite, NULL, cycle_that_ends_is_not_reported, 90);
+    suite_add(suite, NULL, cycle_of_a_queue_consumer_is_named, 90);
+    suite_add(suite, NULL, cycle_of_named_inputs_is_named, 90);
+    suite_add(suite, NULL, producer_that_also_pulls_is_no_cycle, 90);
+    suite_add(suite, NULL, producer_that_names_a_kept_event_is_no_cycle, 90);
+    suite_add(suite, NULL, cycle_is_not_blamed_for_another_flood, 90);
+    suite_add(suite, NULL, leader_that_stops_polling, 90);
+    suite_add(suite, NULL, follower_has_no_polls_to_lose, 90);
+    suite_add(suite, NULL, publisher_reports_a_flushed_redis, 90);
+    suite_add(suite, NULL, separators_in_settings, 90);
+    suite_add(suite, NULL, separators_in_single_settings, 90);
+    suite_add(suite, NULL, separators_in_options, 90);
+    suite_add(suite, NULL, distinct_warnings_do_not_hide_each_other, 90);
     return suite_run(suite, argc, argv);
 }

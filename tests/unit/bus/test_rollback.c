@@ -25,9 +25,6 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("rollback");
-    TCase *tcase = tcase_create("rollback");
-    suite_set_timeout(tcase, 60);
-    tcase_add_loop_test(tcase, a_closing_bus_reports_only_what_was_not_resent, 0, 2);
-    suite_add_tcase(suite, tcase);
+    suite_add_loop(suite, "rollback", a_closing_bus_reports_only_what_was_not_resent, 60, 2);
     return suite_run(suite, argc, argv);
 }
