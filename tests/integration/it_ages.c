@@ -4,11 +4,10 @@
 #include "harness/bus.h"
 #include "harness/clock.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <time.h>
-
-enum { SOON = 15000 };
 
 static struct server *server;
 static evbus *from, *to;

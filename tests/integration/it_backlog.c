@@ -3,6 +3,7 @@
 #include "bus/watchdog.h"
 #include "features/claim/claim_event.h"
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <limits.h>
@@ -11,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000 };
 enum { FIRST_WINDOW = 64 }; /* of claims */
 
 static struct server *server;

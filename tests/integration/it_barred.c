@@ -1,12 +1,11 @@
 /* it_barred.c - servers that have a command but do not allow it in scripts, as some hosted ones. */
 #include "base/list.h"
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
-
-enum { SOON = 10000 };
 
 /* Scripts may not call the second command, so it takes the name of the first. */
 static const char *const commands[][2] = {

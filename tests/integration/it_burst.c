@@ -5,12 +5,13 @@
 #include "features/replay/replay_state.h"
 #include "harness/bus.h"
 #include "harness/failing.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 30000, BURST = 100000, PREFETCH = 1000 };
+enum { BURST = 100000, PREFETCH = 1000 };
 
 static atomic_int begun, handled, released;
 

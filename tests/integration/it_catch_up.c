@@ -3,12 +3,13 @@
 #include "features/replay/replay_state.h"
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { SOON = 30000, EVENTS = 4000, HALF = EVENTS / 2, WINDOW = 400 };
+enum { EVENTS = 4000, HALF = EVENTS / 2, WINDOW = 400 };
 
 enum scenario {
     PLAIN,

@@ -1,12 +1,12 @@
 /* it_cause.c - correlation.inherit: which events get the ids of the event being handled. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 30000 };
 #define TRACE "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 
 static struct server *server;

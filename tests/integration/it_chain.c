@@ -7,6 +7,7 @@
  */
 #include "harness/bus.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <pthread.h>
@@ -16,7 +17,7 @@
 #include <string.h>
 #include <sys/resource.h>
 
-enum { SOON = 20000, INPUTS_MOST = 256, PULL_MOST = 4 };
+enum { INPUTS_MOST = 256, PULL_MOST = 4 };
 
 static const struct worker {
     const char *options;

@@ -1,13 +1,12 @@
 /* it_checkpoint.c - a successor continues at the checkpoint of a leader or durable subscription. */
 #include "base/clock.h"
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 10000 };
 
 static struct server *server;
 static evbus *bus, *publisher;

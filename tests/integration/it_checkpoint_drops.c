@@ -1,12 +1,13 @@
 /* it_checkpoint_drops.c - a backlog that drops events does not stop the checkpoint. */
 #include "features/replay/replay_state.h"
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 20000, SIZE = 4 };
+enum { SIZE = 4 };
 
 static const struct kind {
     const char *options;

@@ -8,13 +8,14 @@
 #include "harness/until.h"
 #include "harness/leader_book.h"
 #include "harness/leader_member.h"
+#include "harness/soon.h"
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-enum { SOON = 30000, TTL_MS = 1000, HOUR_S = 3600 };
+enum { TTL_MS = 1000, HOUR_S = 3600 };
 
 static struct server *server;
 static evbus *from;

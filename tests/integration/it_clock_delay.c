@@ -3,12 +3,13 @@
 #include "harness/bus.h"
 #include "harness/clock.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { SOON = 10000, STEP_S = 1800, DELAY_MS = 600000, MARGIN_MS = 2, JOBS = 50 };
+enum { STEP_S = 1800, DELAY_MS = 600000, MARGIN_MS = 2, JOBS = 50 };
 
 static struct server *server;
 static _Atomic int64_t wall_ahead_s, passed_s; /* of this process; both clocks count `passed_s` */

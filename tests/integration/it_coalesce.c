@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/middle.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -10,8 +11,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 20000 };
 
 static struct server *server;
 static evbus *from, *to;

@@ -1,6 +1,7 @@
 /* it_credentials.c - reconnecting after password and certificate files change or vanish. */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <fcntl.h>
@@ -10,8 +11,6 @@
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-enum { SOON = 10000 };
 
 static struct server *server;
 static evbus *bus;

@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/sentinel.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <evbus_test.h>
@@ -11,8 +12,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 15000 };
 
 static struct server *server;
 static evbus *bus, *other;

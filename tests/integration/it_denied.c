@@ -2,6 +2,7 @@
 #include "base/list.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
@@ -9,7 +10,6 @@
 #include <string.h>
 
 enum {
-    SOON = 10000,
     MEASURE_US = 200000,
     MOST_PER_SECOND = 1500 /* round trips; a retry without backoff makes 20,000 and more */
 };

@@ -3,13 +3,14 @@
 #include "harness/bus.h"
 #include "harness/middle.h"
 #include "harness/program.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 10000, UNREACHABLE = 3, REFUSED = 4 };
+enum { UNREACHABLE = 3, REFUSED = 4 };
 
 static char url[64], output[8000];
 

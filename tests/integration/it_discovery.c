@@ -5,6 +5,7 @@
  */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <arpa/inet.h>
@@ -18,7 +19,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { SOON = 10000, SLOW_MS = 2300, MASTERS = 2 };
+enum { SLOW_MS = 2300, MASTERS = 2 };
 
 /* two.test is 127.0.0.2 and then 127.0.0.1, any other *.test is 127.0.0.1, and slow.test takes
  * SLOW_MS. */

@@ -1,12 +1,11 @@
 /* it_dropped.c - events that a subscription does not receive are counted and logged. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 30000 };
 
 static struct server *server;
 static evbus *bus;

@@ -1,5 +1,6 @@
 /* it_eviction.c - the effects of volatile-* eviction are those that evbus_recovery(7) lists. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdlib.h>
@@ -8,7 +9,7 @@
 #define STREAM "evbus:history:{0}"
 #define STATE  STREAM ":state"
 
-enum { SOON = 30000, HOUR_MS = 3600000 };
+enum { HOUR_MS = 3600000 };
 enum effect { NONE, GAP, EVICTED_GAP, LETTER_LOST, EARLY_RETRY, DUPLICATE, CLAIM_FREED };
 
 static const struct {

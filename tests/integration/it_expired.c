@@ -1,12 +1,13 @@
 /* it_expired.c - requests whose deadline passes before a handler starts: groups and claims settle
  * them once and count them. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 15000, TIMEOUT_MS = 100 };
+enum { TIMEOUT_MS = 100 };
 
 #define STREAM "evbus:group:{0}:g:evbus:events:price"
 

@@ -1,5 +1,6 @@
 /* it_explicit_random.c - ack=explicit under seeded random returns, faults and shutdowns. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <poll.h>
@@ -8,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 15000, EVENTS = 120, KEYS = 4, WIDTH = 3 };
+enum { EVENTS = 120, KEYS = 4, WIDTH = 3 };
 
 static const char *const kinds[] = {"claim=c",  "from=all", "durable=d",
                                     "leader=l", "group=g",  "durable=d claim=c"};

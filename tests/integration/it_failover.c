@@ -3,12 +3,13 @@
  * a subscriber that was away would read it there. */
 #include "harness/bus.h"
 #include "harness/sentinel.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/traffic.h"
 #include "harness/until.h"
 #include <stdio.h>
 
-enum { SOON = 20000, PACE_US = 2000 };
+enum { PACE_US = 2000 };
 
 static struct sentinels all;
 static evbus *from, *to;

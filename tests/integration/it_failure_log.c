@@ -1,11 +1,10 @@
 /* it_failure_log.c - the log line of a failed handler names the event and the cause. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
-
-enum { SOON = 30000 };
 
 #define HINT  "a handler returns 0 for success"
 #define ERROR "no statistic called bogus"

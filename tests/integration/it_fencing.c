@@ -2,6 +2,7 @@
  * the lease back by writing an earlier state of its key, as a promoted replica would have it. */
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdlib.h>
@@ -11,7 +12,7 @@
 
 /* Above the server's time, so that the clock alone cannot produce a higher token. */
 static const long long high = 9000000000000;
-enum { SOON = 10000, TTL_MS = 600000 };
+enum { TTL_MS = 600000 };
 
 static struct server *server;
 static evbus *bus;

@@ -1,13 +1,12 @@
 /* it_forgotten.c - what a publisher reports when Redis has forgotten its events or a group. */
 #include "harness/bus.h"
 #include "harness/program.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
-
-enum { SOON = 30000 };
 
 static char *self;
 static struct server *server;

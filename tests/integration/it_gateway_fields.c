@@ -1,8 +1,7 @@
 /* it_gateway_fields.c - what a client publishes stays its own data, in every wire format. */
 #include "fixtures/gateway.h"
+#include "harness/soon.h"
 #include <jansson.h>
-
-enum { SOON = 30000 };
 
 static const char *publish(const char *type, const char *members)
 {

@@ -4,6 +4,7 @@
 #include "harness/http.h"
 #include "harness/process.h"
 #include "harness/program.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include "harness/web.h"
@@ -14,7 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { WORDS = 24, ID_ROOM = 512, SOON = 10000, GAP = -1 };
+enum { WORDS = 24, ID_ROOM = 512, GAP = -1 };
 
 static struct server *server;
 static struct cluster cluster;

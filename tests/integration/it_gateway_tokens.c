@@ -4,6 +4,7 @@
  */
 #include "../../examples/tools/gateway/routes.h"
 #include "fixtures/gateway.h"
+#include "harness/soon.h"
 
 #define ALL_SCOPES "publish,read,history,metrics,admin"
 #define GROUP      "{\"type\":\"salary.paid\",\"group\":\"payroll\"}"
@@ -11,7 +12,7 @@
     "Upgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"                   \
     "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"
 
-enum { SOON = 30000, SCOPES = 5 };
+enum { SCOPES = 5 };
 
 static const char *const scopes[SCOPES] = {"publish", "read", "history", "metrics", "admin"};
 static const char for_orders[] = "0123456789abcdef-orders",

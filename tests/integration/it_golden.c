@@ -5,6 +5,7 @@
  * Lines may be added, never changed.
  */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <hiredis.h>
@@ -15,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000, LINES = 4096, LINE = 1000, UUID = 36 };
+enum { LINES = 4096, LINE = 1000, UUID = 36 };
 
 static char *lines[LINES];
 static int line_count;

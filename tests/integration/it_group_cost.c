@@ -2,13 +2,14 @@
 #include "harness/bus.h"
 #include "harness/clock.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 30000, EVENTS = 64, UNRELATED = 100, HEARTBEAT_MS = 600000 };
+enum { EVENTS = 64, UNRELATED = 100, HEARTBEAT_MS = 600000 };
 
 #define STREAM "evbus:group:{0}:g0:evbus:events:order.*"
 

@@ -1,11 +1,12 @@
 /* it_group_database.c - databases share their channels, but a pattern group runs only the jobs that
  * its own history has stored. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <string.h>
 
-enum { SOON = 15000, JOBS = 20 };
+enum { JOBS = 20 };
 
 static atomic_int own, foreign;
 

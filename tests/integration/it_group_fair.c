@@ -1,5 +1,6 @@
 /* it_group_fair.c - groups share a reader, members share jobs, and short-lived members reclaim. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include "redis/conn/script.h"
@@ -7,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 15000, JOBS = 20 };
+enum { JOBS = 20 };
 
 #define STREAM "evbus:group:{0}:g:evbus:events:job"
 

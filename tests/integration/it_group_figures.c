@@ -1,13 +1,12 @@
 /* it_group_figures.c - a group's figures are right, and its backlog never disappears silently. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
-
-enum { SOON = 20000 };
 
 #define REGISTRY "evbus:group:{0}"
 #define STREAM   REGISTRY ":g:evbus:events:job"

@@ -1,12 +1,11 @@
 /* it_group_letters.c - which events are dead letters, which groups receive them, and what a letter
  * keeps of its job. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
-
-enum { SOON = 15000 };
 
 #define STATE "evbus:dead:{0}:state"
 

@@ -2,11 +2,12 @@
  * subscribing tells so, or the member works when there is memory again. */
 #include "harness/bus.h"
 #include "harness/failing.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 
-enum { SOON = 20000, WHILE_US = 3000, MOST = 2000 };
+enum { WHILE_US = 3000, MOST = 2000 };
 
 static struct server *server;
 

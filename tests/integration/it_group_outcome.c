@@ -1,11 +1,12 @@
 /* it_group_outcome.c - however a job ends, statistics and tracing report that ending, once. */
 #include "harness/bus.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <string.h>
 
-enum { SOON = 15000, NOT_TRACED = 99 };
+enum { NOT_TRACED = 99 };
 
 static struct server *server;
 static evbus *bus;

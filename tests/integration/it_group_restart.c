@@ -3,12 +3,13 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 20000, PREFETCH = 300, HANDLED = 5 };
+enum { PREFETCH = 300, HANDLED = 5 };
 enum { SHORT = 400, LONG = 1500 }; /* backlogs; a leaving member requeues at most 1,000 jobs */
 
 #define STREAM "evbus:group:{0}:g:evbus:events:job"

@@ -1,12 +1,12 @@
 /* it_group_rollback.c - after a failover, a job's entry id can belong to another job, because each
  * master numbers its own entries. A result applies to its own job, and to no other. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 20000 };
 enum { ACK, NACK, REJECT, RETURN, RESULTS };
 
 #define STREAM "evbus:group:{0}:g:evbus:events:job"

@@ -3,13 +3,14 @@
 #include "harness/cluster.h"
 #include "harness/peer.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 30000, KEYS = 10, WINDOW = 512 };
+enum { KEYS = 10, WINDOW = 512 };
 
 #define REGISTRY "evbus:group:{0}"
 #define HISTORY  "evbus:history:{0}"

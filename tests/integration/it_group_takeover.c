@@ -2,13 +2,14 @@
 #include "features/group/group_state.h"
 #include "fixtures/job_timeout.h"
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 15000, ALL = 1000000 };
+enum { ALL = 1000000 };
 
 #define STREAM "evbus:group:{0}:g:evbus:events:"
 #define WIDE   "group=g deliver=workers key=none "

@@ -4,6 +4,7 @@
 #include "base/platform.h"
 #include "harness/bus.h"
 #include "harness/program.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <dlfcn.h>
@@ -19,7 +20,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 30000, CHILD_SECONDS = 60 };
+enum { CHILD_SECONDS = 60 };
 
 static struct server *server;
 static evbus *watcher;

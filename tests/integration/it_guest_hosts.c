@@ -2,6 +2,7 @@
  * programs and plugins (fixtures/host.c), and the report of what an unclosed bus loses. */
 #include "harness/bus.h"
 #include "harness/program.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <dlfcn.h>
@@ -11,7 +12,6 @@
 
 #define EXIT_LINE "100 events were unconfirmed when the process exited"
 
-enum { SOON = 30000 };
 enum form { STATIC, PLUGIN, UNLOADED_PLUGIN, SHARED, FORMS };
 
 static _Thread_local volatile char scratch[1 << 20];

@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "features/replay/replay_state.h"
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <limits.h>
@@ -10,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000, HOUR = 3600000 };
+enum { HOUR = 3600000 };
 
 static struct server *server;
 static evbus *bus, *peer, *successor;

@@ -1,6 +1,7 @@
 /* it_handler_signals.c - the ways in which evbus(3) starts a program from a handler leave none of
  * the program's signals blocked. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <signal.h>
@@ -9,8 +10,6 @@
 #include <stdlib.h>
 #include <sys/wait.h>
 #include <unistd.h>
-
-enum { SOON = 30000 };
 
 /* The program succeeds if its signal mask is empty. */
 #define PATTERN "^SigBlk:[[:space:]]*0*$"

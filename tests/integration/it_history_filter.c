@@ -1,6 +1,7 @@
 /* it_history_filter.c - queries, replays and recovery transfer the events that match, not the
  * whole history, and still notice a gap. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <limits.h>
@@ -8,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { EVENTS = 8000, EVERY = 1000, RARE = EVENTS / EVERY, SOON = 20000 };
+enum { EVENTS = 8000, EVERY = 1000, RARE = EVENTS / EVERY };
 enum { FEW_BYTES = 200000 };                        /* the history has more than 4 MB */
 static const int64_t FIRST_US = 1700000000000000LL; /* 2023-11-14T22:13:20Z */
 

@@ -1,13 +1,12 @@
 /* it_http.c - http.listen: what probes and people are told while Redis is away. */
 #include "harness/bus.h"
 #include "harness/http.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 10000 };
 
 static struct server *server;
 static char listen_at[32];

@@ -1,12 +1,13 @@
 /* it_jansson.c - evbus_jansson.h: values in a process and through Redis, ownership, and errors.
  * jansson gets an allocator whose blocks free(3) would reject, and every test must return them. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <evbus_jansson.h>
 #include <stdlib.h>
 
-enum { SOON = 10000, OFFSET = 16, LARGE = 5000 };
+enum { OFFSET = 16, LARGE = 5000 };
 
 static int blocks;      /* that jansson holds */
 static int fail_in = 0; /* if positive, the allocation with this number fails */

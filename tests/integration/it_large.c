@@ -3,13 +3,14 @@
 #include "harness/bus.h"
 #include "harness/middle.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 30000, MIB = 1 << 20 };
+enum { MIB = 1 << 20 };
 
 static struct server *server;
 static evbus *from, *to;

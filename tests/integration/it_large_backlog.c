@@ -2,10 +2,11 @@
  * arrive. */
 #include "harness/bus.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 
-enum { SOON = 20000, EVENTS = 24, SIZE = 1000000 };
+enum { EVENTS = 24, SIZE = 1000000 };
 
 static struct server *server;
 static evbus *bus;

@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <pthread.h>
@@ -10,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 30000, MOST = 200000 };
+enum { MOST = 200000 };
 
 static struct server *server;
 static struct recorder seen;

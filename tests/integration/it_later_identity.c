@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
@@ -12,7 +13,7 @@
 #define WAITING "evbus:later:{0}"
 #define HISTORY "evbus:history:{0}"
 
-enum { SOON = 30000, HOUR_MS = 3600000 };
+enum { HOUR_MS = 3600000 };
 
 static struct server *server;
 static struct recorder seen;

@@ -1,9 +1,8 @@
 /* it_later_no_history.c - scheduled events where the connected buses have history.enabled=no. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
-
-enum { SOON = 10000 };
 
 static struct server *server;
 static atomic_int calls;

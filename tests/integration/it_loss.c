@@ -1,13 +1,12 @@
 /* it_loss.c - each way to drop an accepted event has its count and its log line. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 30000 };
 
 static struct server *server;
 static evbus *bus;

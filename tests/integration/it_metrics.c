@@ -2,14 +2,13 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/http.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <evbus_test.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 15000 };
 
 static struct server *server;
 static int port;

@@ -2,13 +2,14 @@
  * refused by a sentence with its name, all else works, and health names it. */
 #include "base/list.h"
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 5000, WAYS = 7 };
+enum { WAYS = 7 };
 
 static const struct {
     const char *name, *pattern, *options, *type;

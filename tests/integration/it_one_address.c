@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -11,7 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { SOON = 20000, BUSES = 4 };
+enum { BUSES = 4 };
 
 static struct server *old, *new;
 static char address[120];

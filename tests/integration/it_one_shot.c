@@ -1,5 +1,6 @@
 /* it_one_shot.c - a bus with outbox.file that closes before its first connection attempt has ended. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <evbus_libevent.h>
@@ -8,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 30000, EVENTS = 3, PENDING = 1 };
+enum { EVENTS = 3, PENDING = 1 };
 
 static struct server *server;
 static struct event_base *base;

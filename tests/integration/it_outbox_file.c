@@ -6,6 +6,7 @@
 #include "harness/bus.h"
 #include "harness/child.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <fcntl.h>
@@ -16,7 +17,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-enum { SOON = 30000, PAUSE_US = 200, KILLS_MOST = 10000 };
+enum { PAUSE_US = 200, KILLS_MOST = 10000 };
 
 struct counters { /* in a file that both processes map */
     _Atomic int begun, accepted;

@@ -5,6 +5,7 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
@@ -12,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { SOON = 10000, TYPES = 6, EACH = 20 };
+enum { TYPES = 6, EACH = 20 };
 
 static const char *const types[TYPES] = {"a.b", "b", "shop:order", "c.d", "e/f", "events:g"};
 static char file[200], nowhere[200], no_cluster[64];

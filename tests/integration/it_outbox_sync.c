@@ -1,6 +1,7 @@
 /* it_outbox_sync.c - outbox.sync=always on a disk that fails. */
 #include "harness/bus.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <errno.h>
@@ -9,7 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { SOON = 10000, THREADS = 4, EACH = 100 };
+enum { THREADS = 4, EACH = 100 };
 
 static char file[200];
 static evbus *bus;

@@ -4,13 +4,14 @@
  * and it_chain.c have the rows about a lack of room.
  */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000, DATA = 20000 };
+enum { DATA = 20000 };
 
 static struct server *server, *far;
 static evbus *target;

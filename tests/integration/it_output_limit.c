@@ -2,12 +2,13 @@
 #include "harness/bus.h"
 #include "harness/middle.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 10000, EVENTS = 40, SIZE = 40000 };
+enum { EVENTS = 40, SIZE = 40000 };
 
 static struct server *server;
 static struct recorder seen;

@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/middle.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
@@ -11,7 +12,7 @@
 
 #define WAITING "evbus:later:{0}"
 
-enum { SOON = 30000, HOUR_MS = 3600000, DONE = 1000 };
+enum { HOUR_MS = 3600000, DONE = 1000 };
 
 static struct server *server;
 static struct middle *middle;

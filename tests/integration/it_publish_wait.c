@@ -1,5 +1,6 @@
 /* it_publish_wait.c - publish.wait: a publisher waits for room instead of losing events. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <pthread.h>
@@ -7,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 30000, THREADS = 3, EACH = 1000, ALL = THREADS * EACH };
+enum { THREADS = 3, EACH = 1000, ALL = THREADS * EACH };
 
 static struct server *server;
 static evbus *bus;

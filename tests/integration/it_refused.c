@@ -2,13 +2,14 @@
  * begins that has a lease, and where a request is asked: an error or a delay, and all works again. */
 #include "harness/bus.h"
 #include "harness/failing.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000, WHILE_US = 20000 };
+enum { WHILE_US = 20000 };
 
 static struct server *server;
 static evbus *bus;

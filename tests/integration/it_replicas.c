@@ -1,12 +1,11 @@
 /* it_replicas.c - publish.replicas: an event is acknowledged when a replica has it. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 15000 };
 
 static struct server *master, *replica;
 static atomic_int acked, other;

@@ -1,5 +1,6 @@
 /* it_request_group.c - requests whose responder is a member of a group, and fails. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <evbus_test.h>
@@ -8,7 +9,7 @@
 #include <string.h>
 
 /* A request reaches its deadline only if the test advances the clock. */
-enum { SOON = 20000, DEADLINE_MS = 600000 };
+enum { DEADLINE_MS = 600000 };
 
 static struct server *server;
 static evbus *service, *caller;

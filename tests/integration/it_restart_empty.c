@@ -1,11 +1,12 @@
 /* it_restart_empty.c - Redis loses its data, and a publisher reconnects before the members. */
 #include "harness/bus.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 
-enum { SOON = 10000, JOBS = 60 };
+enum { JOBS = 60 };
 
 static struct server *server;
 static struct recorder seen;

@@ -3,13 +3,12 @@
  * on Kubernetes. test_sentinel.c has the same for Sentinels.
  */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 15000 };
 
 static const char *const sharding[] = {"yes", "no"};
 

@@ -5,6 +5,7 @@
  */
 #include "base/map.h"
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <pthread.h>
@@ -13,7 +14,7 @@
 #include <string.h>
 #include <time.h>
 
-enum { SOON = 20000, INPUTS = 4, ROOM = 10, OTHER = INPUTS };
+enum { INPUTS = 4, ROOM = 10, OTHER = INPUTS };
 
 static const char *const workers[] = {
     "group=g retries=0",

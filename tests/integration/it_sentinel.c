@@ -2,6 +2,7 @@
  * command, by the death of the master, and by its silence. */
 #include "harness/bus.h"
 #include "harness/sentinel.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <jansson.h>
@@ -10,8 +11,6 @@
 #include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
-
-enum { SOON = 20000 };
 
 static struct sentinels all;
 static evbus *from, *to;

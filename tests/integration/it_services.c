@@ -3,6 +3,7 @@
 #include "harness/http.h"
 #include "harness/program.h"
 #include "harness/server.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <signal.h>
@@ -11,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 10000, PODS = 3 };
+enum { PODS = 3 };
 
 static struct server *server;
 

@@ -1,14 +1,13 @@
 /* it_settings.c - settings that are wrong are heard of: by who checks, by who checks only at the end,
  * and by who looks into the log. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 5000 };
 
 static char lines[8000]; /* of the log, one behind the other; by the loop and by the test */
 

@@ -1,5 +1,6 @@
 /* it_stderr.c - what a program without a log finds on standard error. Each case runs this program
  * again, because the library notes descriptor 2 when it is loaded. */
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <fcntl.h>
@@ -12,7 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 30000, FILE_LIMIT = 1 << 20 };
+enum { FILE_LIMIT = 1 << 20 };
 
 static const char *self;
 static char output[8192];

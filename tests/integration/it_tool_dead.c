@@ -1,6 +1,7 @@
 /* it_tool_dead.c - evbus dead and evbus groups, run as an operator would. */
 #include "harness/bus.h"
 #include "harness/program.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <jansson.h>
@@ -8,7 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 15000, WORDS = 16, ID = 36 };
+enum { WORDS = 16, ID = 36 };
 
 static struct server *server;
 static evbus *bus;

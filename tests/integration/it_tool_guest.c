@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/program.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <signal.h>
@@ -11,7 +12,7 @@
 
 #define STREAM "evbus:history:{0}"
 
-enum { SOON = 15000, WORDS = 16, HOUR_MS = 3600000, DAY_MS = 24 * HOUR_MS };
+enum { WORDS = 16, HOUR_MS = 3600000, DAY_MS = 24 * HOUR_MS };
 
 static struct server *server;
 

@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/process.h"
 #include "harness/program.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <arpa/inet.h>
@@ -15,7 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { SOON = 10000, WORDS = 16 };
+enum { WORDS = 16 };
 
 static struct server *server;
 static char address[32];

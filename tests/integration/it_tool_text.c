@@ -1,6 +1,7 @@
 /* it_tool_text.c - text in and out of the evbus tool: control characters, secrets, durations. */
 #include "harness/bus.h"
 #include "harness/program.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
@@ -11,7 +12,7 @@
 #define CONTROL      "\033[31m\nx\xc2\x9b"
 #define CONTROL_JSON "\\u001b[31m\\nx\\u009b"
 
-enum { SOON = 15000, WORDS = 16 };
+enum { WORDS = 16 };
 
 static struct server *server;
 

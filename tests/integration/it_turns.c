@@ -1,12 +1,11 @@
 /* it_turns.c - slow handlers take turns: for scarce room, and for the loop. */
 #include "harness/bus.h"
 #include "harness/middle.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
-
-enum { SOON = 30000 };
 
 static void subscribe(evbus *bus, const char *type, const char *options, evbus_event_fn handler,
                       void *user)

@@ -4,6 +4,7 @@
 #include "harness/bus.h"
 #include "harness/gap.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -11,8 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
-
-enum { SOON = 20000 };
 
 static struct server *old, *new;
 static char address[120]; /* of the master, as its clients know it */

@@ -1,13 +1,12 @@
 /* test_group_dead_store.c - the dead-letter store on a real redis-server: retention, a full server,
  * and letters that the history does not have. */
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 15000 };
 
 static struct server *server;
 static evbus *bus;

@@ -1,12 +1,11 @@
 /* test_bookmark.c - what a queue receives with resumable=yes. Against a real server. */
 #include "bus/bus.h"
 #include "harness/bus.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <string.h>
-
-enum { SOON = 10000 };
 
 static struct server *server;
 static evbus *bus;

@@ -7,6 +7,7 @@
 #include "fixtures/unit.h"
 #include "harness/failing.h"
 #include "harness/scripted.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "redis/conn/dns.h"
 #include <arpa/inet.h>
@@ -23,7 +24,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 30000, ABANDONED_MOST = 16 };
+enum { ABANDONED_MOST = 16 };
 
 /* ---- the resolver ---- */
 
