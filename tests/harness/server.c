@@ -333,6 +333,13 @@ struct server *server_start(const char *lines)
     return server;
 }
 
+struct server *server_start_tcp(const char *lines)
+{
+    struct server *server = server_plan(true, lines);
+    server_run(server);
+    return server;
+}
+
 void server_kill(struct server *server)
 {
     if (server->pid == 0)

@@ -45,9 +45,10 @@ const char *server_url(const struct server *server); /* `url`; with EVB_TEST_TLS
 int server_free_port(void);                /* of 127.0.0.1 */
 void server_run(struct server *server);    /* starts on the same address; returns when it answers */
 void server_launch(struct server *server); /* starts, does not wait */
-struct server *server_start(const char *lines); /* plan without TCP, and run */
-void server_kill(struct server *server);        /* -9, reaped */
-void server_stop(struct server *server);        /* SIGSTOP */
+struct server *server_start(const char *lines);     /* plan without TCP, and run */
+struct server *server_start_tcp(const char *lines); /* the same with TCP */
+void server_kill(struct server *server);            /* -9, reaped */
+void server_stop(struct server *server);            /* SIGSTOP */
 void server_continue(struct server *server);
 void server_free(struct server *server); /* kills what runs */
 bool server_answers(struct server *server);

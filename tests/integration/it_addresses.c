@@ -5,10 +5,11 @@
  */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/process.h"
+#include "harness/server.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <arpa/inet.h>
-#include <dirent.h>
 #include <dlfcn.h>
 #include <netdb.h>
 #include <stdio.h>
@@ -51,19 +52,12 @@ static int drop_packets(int host, int port)
     return listener;
 }
 
-static struct server *start_server(const char *lines)
-{
-    struct server *server = server_plan(true, lines);
-    server_run(server);
-    return server;
-}
-
 static struct server *start_replica(int host, int port)
 {
     char lines[100];
     snprintf(lines, sizeof lines, "bind 127.0.0.%d\nport %d\nreplicaof 127.0.0.1 %d", host, port,
              port);
-    return start_server(lines);
+    return server_start_tcp(lines);
 }
 
 /* The bus gives up unless its first attempt succeeds. */
@@ -91,7 +85,7 @@ START_TEST(dead_addresses_are_overtaken)
 {
     static const char *const urls[] = {"redis://a21.test", "redis://a32341.test",
                                        "redis://a6666666661.test"};
-    struct server *server = start_server(NULL);
+    struct server *server = server_start_tcp(NULL);
     for (int host = 2; host <= 6; host += 2)
         drop_packets(host, server->port);
     for (size_t i = 0; i < sizeof urls / sizeof *urls; i++)
@@ -103,7 +97,7 @@ END_TEST
 START_TEST(subscriber_recovers_what_a_dead_address_delayed)
 {
     atomic_int received = 0;
-    struct server *server = start_server(NULL);
+    struct server *server = server_start_tcp(NULL);
     evbus *publisher = server_bus(server, NULL);
     expect_connected(publisher, SOON);
     drop_packets(2, server->port);
@@ -120,7 +114,7 @@ END_TEST
 
 START_TEST(search_continues_after_a_replica_wins)
 {
-    struct server *server = start_server(NULL), *replica = start_replica(3, server->port);
+    struct server *server = server_start_tcp(NULL), *replica = start_replica(3, server->port);
     drop_packets(2, server->port);
     expect_job(open_bus("redis://a231.test", server->port, "yes"));
     server_free(replica);
@@ -146,16 +140,6 @@ START_TEST(overtaken_address_is_tried_again)
 }
 END_TEST
 
-static int count_descriptors(void)
-{
-    int count = 0;
-    DIR *folder = opendir("/proc/self/fd");
-    while (readdir(folder))
-        count++;
-    closedir(folder);
-    return count;
-}
-
 static bool is_dialing_address_4(void *port)
 {
     char line[256], wanted[32];
@@ -173,11 +157,11 @@ START_TEST(closing_ends_all_attempts)
     int port = server_free_port();
     for (int host = 2; host <= 4; host++)
         drop_packets(host, port);
-    int before = count_descriptors();
+    int before = process_fds();
     evbus *bus = open_bus("redis://a234.test", port, "yes");
     ck_assert(until(is_dialing_address_4, &port, SOON));
     bus_end(bus);
-    ck_assert_int_eq(count_descriptors(), before);
+    ck_assert_int_eq(process_fds(), before);
 }
 END_TEST
 
@@ -222,7 +206,7 @@ static bool has_listener(void *sentinel)
 START_TEST(sentinel_is_queried_and_subscribed_to)
 {
     char lines[100];
-    struct server *master = start_server(NULL);
+    struct server *master = server_start_tcp(NULL);
     snprintf(lines, sizeof lines, "sentinel monitor mymaster 127.0.0.1 %d 2", master->port);
     struct server *sentinel = server_plan(true, lines);
     sentinel->sentinel = true;

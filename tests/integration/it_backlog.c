@@ -3,6 +3,7 @@
 #include "bus/watchdog.h"
 #include "features/claim/claim_event.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -76,12 +77,6 @@ static void *consume(void *acknowledges)
     return NULL;
 }
 
-static evbus_sub *confirmed(evbus_sub *sub)
-{
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
-    return sub;
-}
-
 struct kind {
     const char *options;
     bool pulls;
@@ -90,10 +85,10 @@ struct kind {
 static evbus_sub *subscribe(const struct kind *kind)
 {
     if (!kind->pulls)
-        return confirmed(bus_subscribe(bus, "job", kind->options, hang, NULL));
+        return must_confirm(bus_subscribe(bus, "job", kind->options, hang, NULL));
     queue = evbus_queue_open(bus, NULL);
     ck_assert_int_eq(pthread_create(&consumer, NULL, consume, strstr(kind->options, "ack=")), 0);
-    return confirmed(evbus_queue_subscribe(queue, "job", kind->options, 0));
+    return must_confirm(evbus_queue_subscribe(queue, "job", kind->options, 0));
 }
 
 static void end_with(evbus_sub *sub)
@@ -229,8 +224,8 @@ static bool has_stalled_for_several_timeouts(void *user)
 START_TEST(timeouts_are_not_progress)
 {
     begin();
-    evbus_sub *sub =
-        confirmed(bus_subscribe(bus, "job", "group=g timeout=50ms deliver=workers", overrun, NULL));
+    evbus_sub *sub = must_confirm(
+        bus_subscribe(bus, "job", "group=g timeout=50ms deliver=workers", overrun, NULL));
     publish("job", 500);
     ck_assert(until(has_stalled_for_several_timeouts, sub, SOON));
     allowed = INT_MAX;
@@ -248,9 +243,9 @@ static int retry_in_an_hour(evbus_sub *sub, evbus_event *event, void *user)
 START_TEST(retry_delay_and_standby_are_not_work)
 {
     begin();
-    confirmed(bus_subscribe(peer, "job", "leader=l", handle_count, &handled_by_peer));
+    must_confirm(bus_subscribe(peer, "job", "leader=l", handle_count, &handled_by_peer));
     evbus_sub *standby = subscribe(&(struct kind){"leader=l", false});
-    evbus_sub *member = confirmed(bus_subscribe(bus, "job", "group=g", retry_in_an_hour, NULL));
+    evbus_sub *member = must_confirm(bus_subscribe(bus, "job", "group=g", retry_in_an_hour, NULL));
     publish("job", 5);
     expect_stat(bus, "failed", 5, SOON);
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0); /* the handler has returned */
@@ -303,8 +298,8 @@ START_TEST(unsettled_job_degrades_health)
     begin();
     const char *options = keeping[_i].options;
     evbus_queue *from = keeping[_i].pulls ? evbus_queue_open(bus, NULL) : NULL;
-    evbus_sub *sub = confirmed(from ? evbus_queue_subscribe(from, "job", options, 0)
-                                    : bus_subscribe(bus, "job", options, keep, NULL));
+    evbus_sub *sub = must_confirm(from ? evbus_queue_subscribe(from, "job", options, 0)
+                                       : bus_subscribe(bus, "job", options, keep, NULL));
     keep_next_job(from);
     ck_assert(until(is_stalled, sub, SOON));
     expect_count(&stall_warnings, 1, SOON);
@@ -524,7 +519,7 @@ START_TEST(sole_claimer_handles_released_events_in_order)
 {
     begin();
     evbus_sub *sub =
-        confirmed(bus_subscribe(bus, "job", "claim=c deliver=workers", hang_in_order, NULL));
+        must_confirm(bus_subscribe(bus, "job", "claim=c deliver=workers", hang_in_order, NULL));
     fill_large_window(sub);
     if (_i == 1)
         ck_assert_int_eq(evbus_close(bus, 0), EVBUS_ETIMEDOUT);
@@ -567,7 +562,7 @@ START_TEST(claim_that_arrives_during_close_can_publish)
     begin();
     bus_subscribe(bus, "first", "deliver=workers", publish_when_draining, NULL);
     bus_subscribe(bus, "second", NULL, publish_behind_closing, NULL);
-    confirmed(bus_subscribe(bus, "job", "claim=c", publish_result, &accepted));
+    must_confirm(bus_subscribe(bus, "job", "claim=c", publish_result, &accepted));
     bus_publish(bus, "first", NULL);
     end();
     ck_assert_int_eq(accepted, 1);

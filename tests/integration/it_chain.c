@@ -6,6 +6,7 @@
  * then works, so nothing but the guarantee keeps the input from being acknowledged.
  */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -614,16 +615,11 @@ static int publish_expiring(evbus_event *input)
     return publish_with(input, 0, 600000);
 }
 
-static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
-{
-    (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
-}
-
 static int publish_reported(evbus_event *input)
 {
     evbus_event *next = evbus_event_new("next");
     evbus_event_set_cause(next, input);
-    int rc = evbus_publish_report(target, next, 0, on_report, NULL);
+    int rc = evbus_publish_report(target, next, 0, report_ignore, NULL);
     evbus_event_unref(next);
     return rc;
 }

@@ -3,6 +3,7 @@
 #include "base/list.h"
 #include "features/claim/key_lease.h"
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/cluster.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
@@ -14,15 +15,6 @@
 enum { SOON = 10000, NODES = 3 };
 
 static struct cluster cluster;
-
-static int answer(evbus_sub *sub, evbus_event *event, void *bus)
-{
-    evbus_event *reply = evbus_event_new("pong");
-    (void)sub;
-    ck_assert_int_eq(evbus_reply(bus, event, reply), 0);
-    evbus_event_unref(reply);
-    return 0;
-}
 
 static void expect_answer(evbus *bus)
 {
@@ -45,7 +37,7 @@ START_TEST(one_master)
         evbus_sub *sub = bus_subscribe(to, "t", shared[i], handle_count, &counts[i]);
         ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
     }
-    bus_subscribe(to, "ping", NULL, answer, to);
+    bus_subscribe(to, "ping", NULL, handle_ping, to);
     expect_connected(to, SOON);
     expect_connected(from, SOON);
     bus_publish(from, "t", "{}");
@@ -113,7 +105,7 @@ START_TEST(several_masters)
         expect_connected(bus[i], SOON);
     }
     warm_up(bus);
-    bus_subscribe(bus[0], "ping", NULL, answer, bus[0]);
+    bus_subscribe(bus[0], "ping", NULL, handle_ping, bus[0]);
     expect_connected(bus[0], SOON);
     for (int i = 0; i < NODES; i++) {
         for (size_t k = 0; k < EVB_COUNT(shared); k++) {

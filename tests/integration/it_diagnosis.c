@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/middle.h"
 #include "harness/program.h"
+#include "harness/server.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -46,13 +47,6 @@ static void await_failure(evbus *bus, int code)
 #define SAYS(text)  ck_assert_msg(strstr(output, text), "no %s in %.2000s", text, output)
 #define OMITS(text) ck_assert_msg(!strstr(output, text), "%s in %.2000s", text, output)
 
-static struct server *start_server(const char *lines)
-{
-    struct server *server = server_plan(true, lines);
-    server_run(server);
-    return server;
-}
-
 static const struct middle_act closes = {.kind = MIDDLE_ANSWER, .says = ""};
 
 START_TEST(proxy_without_redis)
@@ -74,7 +68,7 @@ END_TEST
 
 START_TEST(scheme_that_has_worked_is_not_doubted)
 {
-    struct server *server = start_server(NULL);
+    struct server *server = server_start_tcp(NULL);
     struct middle *proxy = middle_start();
     struct middle_act passes = {.kind = MIDDLE_PASS, .port = server->port};
     middle_become(proxy, &passes, NULL);
@@ -93,7 +87,7 @@ END_TEST
 START_TEST(doctor_recognizes_the_wrong_scheme)
 {
     struct cert own = cert_make("own", (struct cert_wish){.name = "s"});
-    struct server *plain = start_server(NULL), *secure = server_plan_tls(&own, own.cert, "");
+    struct server *plain = server_start_tcp(NULL), *secure = server_plan_tls(&own, own.cert, "");
     server_run(secure);
     set_url("redis", secure->tls_port);
     run_doctor(UNREACHABLE, NULL, NULL);
@@ -150,7 +144,7 @@ START_TEST(doctor_names_ignored_variables)
                                    "REDIS_SERVICE_HOST=127.0.0.1",
                                    "REDIS_PORT_6379_TCP_ADDR=127.0.0.1",
                                    "REDIS_VERSION=7"};
-    struct server *server = start_server(NULL);
+    struct server *server = server_start_tcp(NULL);
     set_url("redis", server->port);
     for (size_t i = 0; i < sizeof others / sizeof *others; i++)
         putenv(others[i]);
@@ -177,7 +171,8 @@ static bool has_replica(void *master)
 
 START_TEST(doctor_recommends_a_failover_window)
 {
-    struct server *master = start_server("repl-diskless-sync no"), *replica = start_server(NULL);
+    struct server *master = server_start_tcp("repl-diskless-sync no"),
+                  *replica = server_start_tcp(NULL);
     set_url("redis", master->port);
     run_doctor(0, NULL, NULL);
     OMITS("failover.window");
@@ -200,7 +195,7 @@ END_TEST
 START_TEST(doctor_tries_the_blank_lines_of_a_password_file)
 {
     char path[200];
-    struct server *server = start_server(NULL);
+    struct server *server = server_start_tcp(NULL);
     snprintf(path, sizeof path, "%s/password", server->folder);
     FILE *file = fopen(path, "we");
     fputs("secret\n\n", file);

@@ -5,6 +5,7 @@
  */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/server.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -109,13 +110,6 @@ static struct server *start_removed_node(const char *lines)
     return node;
 }
 
-static struct server *start_server(void)
-{
-    struct server *server = server_plan(true, NULL);
-    server_run(server);
-    return server;
-}
-
 static struct server *start_sentinel(const struct server *master, int epoch)
 {
     struct server *sentinel = server_plan(true, text_of("sentinel monitor mymaster 127.0.0.1 %d 2\n"
@@ -180,7 +174,7 @@ END_TEST
 
 START_TEST(every_address_of_a_sentinel_is_tried)
 {
-    struct server *master = start_server(), *sentinel = start_sentinel(master, 0);
+    struct server *master = server_start_tcp(NULL), *sentinel = start_sentinel(master, 0);
     const char *hosts = text_of("two.test:%d", sentinel->port);
     expect_connects(one_attempt("sentinel.hosts", hosts));
     int silent = listen_on("127.0.0.2", sentinel->port);
@@ -196,7 +190,7 @@ START_TEST(slow_lookups_succeed)
 {
     struct cluster cluster;
     cluster_start(&cluster, 1, false);
-    struct server *master = start_server(), *sentinel = start_sentinel(master, 0);
+    struct server *master = server_start_tcp(NULL), *sentinel = start_sentinel(master, 0);
     const char *nodes = text_of("slow.test:%d", cluster.node[0]->port);
     const char *hosts = text_of("slow.test:%d", sentinel->port);
     evbus *buses[] = {
@@ -218,7 +212,7 @@ START_TEST(timeout_reports_the_cause)
 {
     static const char *const keys[] = {"cluster.nodes", "sentinel.hosts"};
     static const char *const causes[] = {"a node of a Redis Cluster", "this is not a Sentinel"};
-    struct server *plain = start_server();
+    struct server *plain = server_start_tcp(NULL);
     int port = server_free_port(), silent = listen_on("127.0.0.1", port);
     for (int i = 0; i < 2; i++) {
         evbus *bus = bus_with(keys[i], text_of("127.0.0.1:%d,127.0.0.1:%d", port, plain->port),
@@ -399,7 +393,7 @@ END_TEST
 /* After a partition, the first Sentinel still names the old master. The second has a later epoch. */
 START_TEST(named_sentinel_reports_the_failover)
 {
-    struct server *old = start_server(), *new = start_server();
+    struct server *old = server_start_tcp(NULL), *new = server_start_tcp(NULL);
     struct server *first = start_sentinel(old, 0), *second = start_sentinel(new, 1);
     server_kill(second);
     evbus *bus = bus_with("sentinel.hosts",

@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "bus/bus.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
@@ -91,12 +92,6 @@ static evbus_event *take(struct worker *worker, int number)
     return event;
 }
 
-static void finish(evbus_event *event)
-{
-    ck_assert_int_eq(evbus_event_ack(event), 0);
-    evbus_event_unref(event);
-}
-
 static void give_back(evbus_event *event)
 {
     ck_assert_int_eq(evbus_event_attempt(event), 1);
@@ -117,9 +112,9 @@ START_TEST(returned_event_comes_again_without_an_attempt)
     publish(1, 1);
     for (int round = 0; round < 5; round++)
         give_back(take(&one, 1));
-    finish(take(&one, 1));
+    must_ack(take(&one, 1));
     publish(2, 2);
-    finish(take(&one, 2));
+    must_ack(take(&one, 2));
     ck_assert_int_eq(evbus_sub_stat(one.sub, "delivered"), 2);
     ck_assert_int_eq(evbus_sub_stat(one.sub, "failed"), 0);
 }
@@ -135,7 +130,7 @@ START_TEST(returned_event_does_not_need_redis)
     give_back(event);
     event = take(&one, 1);
     server_continue(server);
-    finish(event);
+    must_ack(event);
 }
 END_TEST
 
@@ -188,8 +183,8 @@ START_TEST(event_returned_in_a_later_term_keeps_its_turn)
     released = 1;
     expect_token_above(&one, token);
     give_back(event);
-    finish(take(&one, 1));
-    finish(take(&one, 2));
+    must_ack(take(&one, 1));
+    must_ack(take(&one, 2));
 }
 END_TEST
 
@@ -199,7 +194,7 @@ START_TEST(successor_gets_exactly_what_was_not_completed)
     int how = _i / KINDS;
     join(&one, kinds[_i % KINDS], "");
     publish(1, 3);
-    finish(take(&one, 1));
+    must_ack(take(&one, 1));
     evbus_event *second = take(&one, 2);
     if (how == 0)
         ck_assert_int_eq(evbus_close(one.bus, 0), EVBUS_ETIMEDOUT);
@@ -221,7 +216,7 @@ START_TEST(successor_gets_exactly_what_was_not_completed)
         evbus_event *event = _i % KINDS == GROUP ? take_any(&two) : take(&two, 2 + i);
         ck_assert_int_eq(evbus_event_attempt(event), 1);
         sum += (int)strtol(evbus_event_data(event, NULL), NULL, 10);
-        finish(event);
+        must_ack(event);
     }
     ck_assert_int_eq(sum, 5);
 }
@@ -234,11 +229,11 @@ START_TEST(event_completed_after_unsubscribing_counts)
     evbus_event *first = take(&one, 1);
     unsubscribe(&one);
     ck_assert_int_eq(evbus_flush(one.bus, SOON), 0);
-    finish(first);
+    must_ack(first);
     expect_end(&one);
     leave(&one);
     join(&two, kinds[_i], "");
-    finish(take(&two, 2));
+    must_ack(take(&two, 2));
 }
 END_TEST
 
@@ -248,15 +243,15 @@ START_TEST(checkpoint_stops_at_the_first_event_in_flight)
     join(&one, kinds[_i], "concurrency=3 key=none");
     publish(1, 3);
     evbus_event *first = take(&one, 1), *second = take(&one, 2);
-    finish(take(&one, 3));
+    must_ack(take(&one, 3));
     ck_assert_int_eq(evbus_event_fail(first, -1, "no"), 0);
     evbus_event_unref(first);
     evbus_close(one.bus, 0);
     give_back(second);
     leave(&one);
     join(&two, kinds[_i], "");
-    finish(take(&two, 2));
-    finish(take(&two, 3));
+    must_ack(take(&two, 2));
+    must_ack(take(&two, 3));
 }
 END_TEST
 
@@ -270,8 +265,8 @@ START_TEST(leader_keeps_its_lease_while_an_event_is_in_flight)
     evbus_close(one.bus, 0);
     ck_assert_int_gt(evbus_publish(one.bus, "job", "2"), 0);
     ck_assert_int_eq(evbus_sub_stat(two.sub, "leading"), 0);
-    finish(event);
-    finish(take(&two, 2));
+    must_ack(event);
+    must_ack(take(&two, 2));
     ck_assert_int_gt(evbus_sub_stat(two.sub, "leading"), 0);
 }
 END_TEST
@@ -325,8 +320,8 @@ START_TEST(poll_runs_alone)
     give_back(poll);
     poll = take_any(&one);
     ck_assert_str_eq(evbus_event_type(poll), "evbus.poll");
-    finish(poll);
-    finish(take(&one, 1));
+    must_ack(poll);
+    must_ack(take(&one, 1));
     ck_assert_int_eq(evbus_sub_stat(one.sub, "polled"), 1);
     ck_assert_int_eq(evbus_sub_stat(one.sub, "delivered"), 1);
 }
@@ -337,7 +332,7 @@ START_TEST(slow_program_reads_the_rest_from_the_history)
     join(&one, _i ? "durable=d" : "full=lag", "size=8 batch=4");
     publish(1, 500);
     for (int number = 1; number <= 500; number++)
-        finish(take(&one, number));
+        must_ack(take(&one, number));
 }
 END_TEST
 
@@ -346,11 +341,11 @@ START_TEST(closing_does_not_wait_for_a_program_that_has_stopped)
 {
     join(&one, kinds[_i], "");
     publish(1, 200);
-    finish(take(&one, 1));
+    must_ack(take(&one, 1));
     leave(&one);
     join(&two, kinds[_i], "");
     for (int number = 2; number <= 200; number++)
-        finish(_i == GROUP ? take_any(&two) : take(&two, number));
+        must_ack(_i == GROUP ? take_any(&two) : take(&two, number));
 }
 END_TEST
 
@@ -369,18 +364,18 @@ START_TEST(closing_leaves_the_backlog_in_redis)
     publish(4, 9);
     evbus_event *first = take(&one, 1);
     if (by_key)
-        finish(take(&one, 3));
+        must_ack(take(&one, 3));
     for (struct wait wait = wait_for(SOON); evbus_sub_stat(one.sub, "queued") < 8 - by_key;)
         ck_assert(wait_more(&wait));
     evbus_close(one.bus, 0);
-    finish(first);
+    must_ack(first);
     if (by_key)
-        finish(take(&one, 2));
+        must_ack(take(&one, 2));
     expect_end(&one);
     leave(&one);
     join(&two, kinds[_i % 2], "");
     for (int number = by_key ? 4 : 2; number <= 9; number++)
-        finish(take(&two, number));
+        must_ack(take(&two, number));
 }
 END_TEST
 

@@ -5,6 +5,7 @@
  * Lines may be added, never changed.
  */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -93,12 +94,6 @@ static void say_settings(void)
         say("setting %s = %s", evbus_config_key(i), evbus_config_default(i));
 }
 
-static int on_any(evbus_sub *sub, evbus_event *event, void *user)
-{
-    (void)sub, (void)event, (void)user;
-    return 0;
-}
-
 static void say_options(evbus *bus)
 {
     static const char *const handler[] = {"scope=local",
@@ -128,7 +123,7 @@ static void say_options(evbus *bus)
                                          "from=all",          "durable=d2",       "group=g2",
                                          "group=g3 ack=call", "group=g4 ack=next"};
     for (size_t i = 0; i < sizeof handler / sizeof handler[0]; i++) {
-        evbus_sub *sub = evbus_subscribe(bus, "option.t", handler[i], on_any, NULL);
+        evbus_sub *sub = evbus_subscribe(bus, "option.t", handler[i], handle_ok, NULL);
         say("option %s: %s", handler[i], sub ? "taken" : evbus_last_error());
         evbus_unsubscribe(sub);
     }
@@ -154,7 +149,7 @@ static void say_statistics(evbus *bus)
     static const char *const parts[] = {
         "redis",   "unix",          "resp2", "queue",   "report", "libevent", "tls", "workers",
         "history", "history-local", "batch", "request", "claim",  "leader",   "poll"};
-    evbus_sub *sub = bus_subscribe(bus, "stat.t", "", on_any, NULL);
+    evbus_sub *sub = bus_subscribe(bus, "stat.t", "", handle_ok, NULL);
     evbus_queue *queue = evbus_queue_open(bus, "");
     char *stats = evbus_stats_json(bus), *health = evbus_health_json(bus);
     const char *name;
@@ -345,8 +340,8 @@ static void say_keys(evbus *bus)
 {
     evbus_sub *subs[] = {
         bus_subscribe(bus, "job.t", "group=crew retries=1", on_failing, NULL),
-        bus_subscribe(bus, "place.t", "durable=shelf", on_any, NULL),
-        bus_subscribe(bus, "lead.t", "leader=gold", on_any, NULL),
+        bus_subscribe(bus, "place.t", "durable=shelf", handle_ok, NULL),
+        bus_subscribe(bus, "lead.t", "leader=gold", handle_ok, NULL),
         bus_subscribe(bus, "one.t", "claim=once", handle_count, &handled),
         bus_subscribe(bus, "job.t.dead", "", on_system, NULL),
     };

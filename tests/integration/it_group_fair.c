@@ -1,5 +1,6 @@
 /* it_group_fair.c - groups share a reader, members share jobs, and short-lived members reclaim. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -35,14 +36,6 @@ static void end(void)
     bus_end(bus);
     bus_end(other);
     server_free(server);
-}
-
-static evbus_sub *join(evbus *of, const char *type, const char *options, evbus_event_fn fn,
-                       void *user)
-{
-    evbus_sub *sub = bus_subscribe(of, type, options, fn, user);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
-    return sub;
 }
 
 /* Adds entries to the stream of the group g in one step. */
@@ -101,7 +94,7 @@ START_TEST(a_backlog_is_read_in_whole_prefetches)
 {
     atomic_int handled = 0;
     begin();
-    join(bus, "job", "group=g size=64", handle_count, &handled);
+    must_subscribe(bus, "job", "group=g size=64", handle_count, &handled);
     add_entries("job", 6400, 1);
     expect_count(&handled, 6400, SOON);
     ck_assert_int_gt(round_trips(), 0);
@@ -123,8 +116,9 @@ START_TEST(backlogs_do_not_starve_a_quiet_group)
     atomic_int quiet = 0;
     begin();
     for (int i = 0; i < 8; i++)
-        join(bus, (char[]){(char)('a' + i), '\0'}, "group=g", handle_count, &busy_handled);
-    join(bus, "job", "group=g", note_progress, &quiet);
+        must_subscribe(bus, (char[]){(char)('a' + i), '\0'}, "group=g", handle_count,
+                       &busy_handled);
+    must_subscribe(bus, "job", "group=g", note_progress, &quiet);
     server_command(server, "EVAL %s 0",
                    "local function add(type) redis.call('XADD', 'evbus:group:{0}:g:evbus:events:' "
                    ".. type, '*', 'e', '{}') end for i = 0, 7999 do add(string.char(97 + i % 8)) "
@@ -139,7 +133,7 @@ START_TEST(large_events_after_small_ones_fit_the_replies)
 {
     atomic_int handled = 0;
     begin();
-    join(bus, "job", "group=g", handle_count, &handled);
+    must_subscribe(bus, "job", "group=g", handle_count, &handled);
     server_command(
         server, "EVAL %s 1 " STREAM,
         "local large = '{\"x\":\"' .. string.rep('x', 1000000) .. '\"}' for i = 1, 250 do "
@@ -187,11 +181,11 @@ START_TEST(unstarted_jobs_move_to_an_idle_member)
     server = server_start(NULL);
     bus = open_with("redis.ping.interval", "10m"); /* its read stays blocked */
     other = open_with("redis.ping.interval", "10m");
-    join(bus, "job", "group=g deliver=workers", work, &stuck);
+    must_subscribe(bus, "job", "group=g deliver=workers", work, &stuck);
     publish_jobs(1, JOBS);
     expect_stat(bus, "group_deliveries", JOBS, SOON);
     /* On the loop: jobs that wait for a delayed worker thread would be offered back. */
-    join(_i ? bus : other, "job", "group=g", work, &idle);
+    must_subscribe(_i ? bus : other, "job", "group=g", work, &idle);
     expect_count(&idle.done, JOBS - 1, SOON);
     ck_assert_int_eq(idle.number[0], 2);
     for (int i = 0; i < JOBS - 1; i++)
@@ -224,7 +218,7 @@ START_TEST(a_sole_member_keeps_its_jobs_in_order)
     static struct worker slow;
     begin();
     /* A member stops reading when its queue is half full. */
-    join(bus, "job", "group=g deliver=workers size=128", work, &slow);
+    must_subscribe(bus, "job", "group=g deliver=workers size=128", work, &slow);
     publish_jobs(1, JOBS);
     ck_assert(until(has_asked_for_peers, NULL, SOON));
     publish_jobs(JOBS + 1, 2 * JOBS);
@@ -254,7 +248,7 @@ START_TEST(short_lived_members_reclaim)
     int64_t since_us = now_us();
     for (struct wait w = wait_for(SOON); !atomic_load(&handled) && wait_more(&w);) {
         bus = open_with("group.reclaim", "1s");
-        join(bus, "job", "group=g", handle_count, &handled);
+        must_subscribe(bus, "job", "group=g", handle_count, &handled);
         nap_us(100000);
         bus_end(bus);
     }
@@ -282,7 +276,7 @@ static evbus *open_member(const char *consumer, const char *options)
     static atomic_int handled;
     evbus *opened = open_with("group.consumer", consumer);
     evbus_set_log(opened, EVBUS_LOG_WARNING, on_log, NULL);
-    join(opened, "job.*", options, handle_count, &handled);
+    must_subscribe(opened, "job.*", options, handle_count, &handled);
     return opened;
 }
 
@@ -328,7 +322,7 @@ START_TEST(a_restarted_consumer_gets_its_job_at_once)
     add_entries("job", 1, 1);
     server_command(server, "XREADGROUP GROUP evbus me STREAMS " STREAM " >");
     bus = server_bus(server, "group.consumer", "me", "group.reclaim", "1h", NULL);
-    join(bus, "job", "group=g", handle_count, &handled);
+    must_subscribe(bus, "job", "group=g", handle_count, &handled);
     expect_count(&handled, 1, SOON);
     ck_assert_int_eq(handled, 1);
     bus_end(bus);

@@ -2,6 +2,7 @@
  * and a second member causes a warning if key= cannot order across them. */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -34,12 +35,6 @@ static evbus *open_bus(const char *heartbeat)
     return bus;
 }
 
-static void end_bus(evbus *bus)
-{
-    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
-    bus_end(bus);
-}
-
 static int handle(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)user;
@@ -61,7 +56,7 @@ static evbus *fill(const char *pattern, int jobs)
     recorder_init(&seen);
     join(first, pattern, "group=g");
     expect_connected(publisher, SOON);
-    end_bus(first);
+    must_close(first);
     for (int n = 1; n <= jobs; n++)
         ck_assert_int_ge(publish_numbered(publisher, "job", 0, n), 0);
     ck_assert_int_eq(evbus_flush(publisher, suite_patience(SOON)), 0);
@@ -96,7 +91,7 @@ static void run_briefly(const char *pattern)
     evbus *bus = open_bus("30s");
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = work_a_little(queue, pattern);
-    end_bus(bus);
+    must_close(bus);
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
 }
@@ -111,7 +106,7 @@ static void finish(evbus *bus, const char *pattern, int jobs)
     join(bus, pattern, "group=g retries=0");
     ck_assert_msg(until(has_seen, &jobs, SOON), "%ld were handled", recorder_received(&seen));
     ck_assert_int_eq(evbus_stat(bus, "group_takeovers"), 0);
-    end_bus(bus);
+    must_close(bus);
     recorder_expect_perfect(&seen, "the members", 1, &jobs);
     ck_assert_int_eq(repeated, 0);
     recorder_fini(&seen);
@@ -123,7 +118,7 @@ static void restart_twice(const char *pattern, int jobs)
     run_briefly(pattern);
     run_briefly(pattern);
     finish(open_bus("30s"), pattern, jobs);
-    end_bus(publisher);
+    must_close(publisher);
 }
 
 /* Released members read these jobs in order, without a takeover. */
@@ -135,7 +130,7 @@ START_TEST(short_backlog_is_requeued_in_order)
     ck_assert_int_eq(server_command(server, "XLEN " STREAM), SHORT - HANDLED);
     ck_assert_int_eq(server_command(server, "XGROUP DELCONSUMER " STREAM " evbus (gone)"), 0);
     finish(open_bus("30s"), "job", SHORT);
-    end_bus(publisher);
+    must_close(publisher);
     server_free(server);
 }
 END_TEST
@@ -173,7 +168,7 @@ START_TEST(order_is_kept_beside_many_retries)
     ck_assert_int_ge(pending_for(version >= 0x080600 ? "(left)" : "(gone)"), PREFETCH / 2);
     finish(open_bus("30s"), "job", SHORT);
     ck_assert_int_eq(pending_for("(retry)"), 5001);
-    end_bus(publisher);
+    must_close(publisher);
     server_free(server);
 }
 END_TEST
@@ -189,7 +184,7 @@ START_TEST(jobs_without_an_idle_time_are_claimed_first)
     server_command(server, "EVAL %s 1 " STREAM, move);
     ck_assert_int_eq(pending_for("(left)"), 100);
     finish(open_bus("30s"), "job", LONG);
-    end_bus(publisher);
+    must_close(publisher);
     server_free(server);
 }
 END_TEST
@@ -233,7 +228,7 @@ START_TEST(jobs_go_to_the_end_beside_another_member)
     server_command(server, "XREADGROUP GROUP evbus other COUNT 1 STREAMS " STREAM " >");
     run_briefly("job");
     ck_assert_int_eq(server_command(server, "XGROUP DELCONSUMER " STREAM " evbus (gone)"), 0);
-    end_bus(publisher);
+    must_close(publisher);
     recorder_fini(&seen);
     server_free(server);
 }
@@ -258,8 +253,8 @@ START_TEST(second_member_causes_one_warning)
     join(second, "job", "group=g");
     expect_count(&warnings, 1, SOON);
     watch_for_warnings(1);
-    end_bus(first);
-    end_bus(second);
+    must_close(first);
+    must_close(second);
     server_free(server);
 }
 END_TEST
@@ -277,8 +272,8 @@ START_TEST(no_warning_without_a_broken_order)
     server_command(server, "XREADGROUP GROUP evbus dead STREAMS " STREAM " 0");
     join(first, "job", KEYED);
     watch_for_warnings(0);
-    end_bus(first);
-    end_bus(second);
+    must_close(first);
+    must_close(second);
     server_free(server);
 }
 END_TEST

@@ -1,6 +1,7 @@
 /* it_group_retry.c - failed jobs on a real redis-server: retries, reasons and timeouts. */
 #include "fixtures/job_timeout.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -78,12 +79,6 @@ static evbus_event *pull(struct worker *worker, int number, int attempt)
     return event;
 }
 
-static void ack(evbus_event *event)
-{
-    ck_assert_int_eq(evbus_event_ack(event), 0);
-    evbus_event_unref(event);
-}
-
 static void nack(evbus_event *event, int delay_ms)
 {
     ck_assert_int_eq(evbus_event_nack(event, delay_ms), 0);
@@ -108,7 +103,7 @@ START_TEST(retries_take_no_slot_and_survive_a_restart)
     leave(&one);
     join(&two, "job", "group=g ack=call");
     publish_numbered(two.bus, "job", 0, 11);
-    ack(pull(&two, 11, 1));
+    must_ack(pull(&two, 11, 1));
     expect_number("XLEN " STREAM, 10);
     expect_number("ZCARD " DUE, 10);
     ck_assert_int_gt(server_command(server, "PTTL " DUE), 0);
@@ -131,7 +126,7 @@ START_TEST(another_member_promotes_on_time)
     event = pull(&two, 1, 2);
     ck_assert_int_ge(now_us() - failed_us, 298000);
     nack(event, -1);
-    ack(pull(&two, 1, 3));
+    must_ack(pull(&two, 1, 3));
     expect_number("EXISTS " DUE, 0);
     expect_number("XLEN " STREAM, 0);
 }
@@ -143,8 +138,8 @@ START_TEST(key_stays_blocked)
     publish_numbered(one.bus, "job", 0, 1);
     publish_numbered(one.bus, "job", 0, 2);
     nack(pull(&one, 1, 1), 100);
-    ack(pull(&one, 1, 2));
-    ack(pull(&one, 2, 1));
+    must_ack(pull(&one, 1, 2));
+    must_ack(pull(&one, 2, 1));
 }
 END_TEST
 
@@ -166,9 +161,9 @@ START_TEST(postponed_job_keeps_its_attempt_and_key)
     nack(pull(&one, 1, 1), 0);
     int64_t before_us = now_us();
     postpone(pull(&one, 1, 2), 100);
-    ack(pull(&one, 1, 2));
+    must_ack(pull(&one, 1, 2));
     ck_assert_int_ge(now_us() - before_us, 98000);
-    ack(pull(&one, 2, 1));
+    must_ack(pull(&one, 2, 1));
     ck_assert_int_eq(evbus_stat(one.bus, "failed"), 1);
 }
 END_TEST
@@ -232,7 +227,7 @@ START_TEST(job_taken_meanwhile_is_not_duplicated)
     free(id);
     publish_numbered(one.bus, "job", 0, 2);
     nack(pull(&one, 2, 1), 1);
-    ack(pull(&one, 2, 2));
+    must_ack(pull(&one, 2, 2));
     expect_number("EXISTS " DUE, 0);
     expect_number("XLEN " STREAM, _i == 0);
 }
@@ -246,7 +241,7 @@ START_TEST(lost_due_times_strand_nothing)
     nack(pull(&one, 1, 1), HOUR);
     expect_number("ZCARD " DUE, 1);
     server_command(server, "DEL " DUE);
-    ack(pull(&one, 1, 2));
+    must_ack(pull(&one, 1, 2));
 }
 END_TEST
 
@@ -261,7 +256,7 @@ START_TEST(delay_holds_without_sorted_sets_or_memory)
     ck_assert_int_eq(server_command(server, obstacles[_i]), 0);
     int64_t failed_us = now_us();
     nack(event, 100);
-    ack(pull(&one, 1, 2));
+    must_ack(pull(&one, 1, 2));
     ck_assert_int_ge(now_us() - failed_us, 98000);
 }
 END_TEST
@@ -391,7 +386,7 @@ START_TEST(hung_worker_loses_its_jobs_and_recovers)
         evbus_event *event;
         ck_assert_int_eq(evbus_queue_next(two.queue, suite_patience(SOON), &event, NULL), 1);
         attempts[event_number(event)] += evbus_event_attempt(event);
-        ack(event);
+        must_ack(event);
     }
     for (int n = 1; n <= 5; n++)
         ck_assert_int_eq(attempts[n], n <= 2 ? 2 : 1);
@@ -441,8 +436,8 @@ START_TEST(timed_out_job_stays_first_of_its_key)
     evbus_event *again = pull(&one, 1, 2);
     ck_assert_int_eq(evbus_event_ack(late), EVBUS_ENOENT);
     evbus_event_unref(late);
-    ack(again);
-    ack(pull(&one, 2, 1));
+    must_ack(again);
+    must_ack(pull(&one, 2, 1));
 }
 END_TEST
 

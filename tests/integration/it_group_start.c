@@ -1,6 +1,7 @@
 /* it_group_start.c - where a new group starts: at the subscribe call, or earlier with from=. */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/peer.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
@@ -116,22 +117,16 @@ static evbus_sub *subscribe(evbus *bus, const char *more)
     return bus_subscribe(bus, kind->pattern, options, recorder_handle, &handled);
 }
 
-static evbus_sub *await_joined(evbus_sub *sub)
-{
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
-    return sub;
-}
-
 static evbus_sub *join(evbus *bus, const char *more)
 {
-    return await_joined(subscribe(bus, more));
+    return must_confirm(subscribe(bus, more));
 }
 
 static evbus_sub *join_with(const char *more, evbus_event_fn fn, void *user)
 {
     char options[200];
     snprintf(options, sizeof options, "group=g from=all %s %s", kind->options, more);
-    return await_joined(bus_subscribe(worker, kind->pattern, options, fn, user));
+    return must_confirm(bus_subscribe(worker, kind->pattern, options, fn, user));
 }
 
 static int wait_while_held(evbus_sub *sub, evbus_event *event, void *is_held)
@@ -804,7 +799,7 @@ START_TEST(a_key_on_an_exact_type_warns)
     begin(0);
     publish_from(worker, 2 * WINDOW, 0);
     evbus_set_log(worker, EVBUS_LOG_WARNING, count_warning, &warnings);
-    await_joined(
+    must_confirm(
         bus_subscribe(worker, keyed[_i].pattern, keyed[_i].options, recorder_handle, &handled));
     await_drained();
     end();

@@ -2,6 +2,7 @@
 #include "features/group/group_state.h"
 #include "fixtures/job_timeout.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -57,14 +58,6 @@ static int work(evbus_sub *sub, evbus_event *event, void *user)
     return handle_count(sub, event, &worker->done);
 }
 
-static evbus_sub *join(evbus *of, const char *type, const char *options, evbus_event_fn fn,
-                       void *user)
-{
-    evbus_sub *sub = bus_subscribe(of, type, options, fn, user);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
-    return sub;
-}
-
 /* Adds jobs in one step. After `crashes`, they wait for a takeover, and members are notified. */
 static void add_jobs(const char *type, int count, int crashes)
 {
@@ -99,7 +92,7 @@ static void expect_held(const char *consumer, int count)
 static void take_over_elsewhere(evbus *of)
 {
     add_jobs("elsewhere", 3, 1);
-    join(of, "elsewhere", "group=g", handle_count, &handled);
+    must_subscribe(of, "elsewhere", "group=g", handle_count, &handled);
     expect_count(&handled, 3, SOON);
 }
 
@@ -108,10 +101,10 @@ static void take_over_elsewhere(evbus *of)
 START_TEST(takeover_uses_all_threads_and_members)
 {
     add_jobs("job", 20, 1);
-    evbus_sub *sub = join(bus, "job", WIDE "retries=2", work, &first);
+    evbus_sub *sub = must_subscribe(bus, "job", WIDE "retries=2", work, &first);
     expect_count(&first.started, 4, SOON);
     expect_held("me", 8);
-    join(other, "job", "group=g", handle_count, &handled);
+    must_subscribe(other, "job", "group=g", handle_count, &handled);
     expect_count(&handled, 16, SOON);
     ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 0);
 }
@@ -128,7 +121,7 @@ static int postpone_after_crash(evbus_sub *sub, evbus_event *event, void *user)
 START_TEST(postponed_job_needs_no_second_takeover)
 {
     add_jobs("job", 3, _i);
-    join(bus, "job", "group=g retries=2", postpone_after_crash, &handled);
+    must_subscribe(bus, "job", "group=g retries=2", postpone_after_crash, &handled);
     expect_count(&handled, 3, SOON);
     ck_assert_int_eq(first.started, 3);
 }
@@ -138,7 +131,7 @@ END_TEST
 START_TEST(sole_member_takes_over_only_what_it_starts_soon)
 {
     add_jobs("job", 60, 1);
-    join(bus, "job", WIDE, work, &first);
+    must_subscribe(bus, "job", WIDE, work, &first);
     expect_count(&first.started, 4, SOON);
     take_over_elsewhere(bus);
     ck_assert_int_le(held_by("me"), 8);
@@ -155,7 +148,7 @@ static const struct {
 START_TEST(trials_run_singly_and_stop_no_other_group)
 {
     add_jobs("job", 3, trials[_i].crashes);
-    join(bus, "job", trials[_i].options, work, &first);
+    must_subscribe(bus, "job", trials[_i].options, work, &first);
     expect_count(&first.started, 1, SOON);
     take_over_elsewhere(bus);
     ck_assert_int_eq(held_by("me"), 1);
@@ -182,7 +175,8 @@ static int age_trial(evbus_sub *sub, evbus_event *event, void *user)
 START_TEST(hung_trial_delays_the_others_only_once)
 {
     add_jobs("job", 4, 2);
-    bus_subscribe(bus, "age", NULL, age_trial, join(bus, "job", WIDE, hang_first, &handled));
+    bus_subscribe(bus, "age", NULL, age_trial,
+                  must_subscribe(bus, "job", WIDE, hang_first, &handled));
     expect_count(&first.started, 1, SOON);
     bus_publish(bus, "age", NULL);
     add_jobs("job", 2, 0);
@@ -194,10 +188,10 @@ END_TEST
 START_TEST(trial_is_claimed_for_the_next_free_thread)
 {
     add_jobs("busy", 10, 0);
-    join(other, "busy", WIDE, work, &second);
+    must_subscribe(other, "busy", WIDE, work, &second);
     expect_count(&second.started, 1, SOON);
     add_jobs("job", 1, trials[_i].crashes);
-    join(other, "job", trials[_i].options, work, &first);
+    must_subscribe(other, "job", trials[_i].options, work, &first);
     bool is_reserved = false;
     for (struct wait w = wait_for(SOON); !is_reserved && wait_more(&w);) {
         pthread_mutex_lock(&other->workers.lock);
@@ -215,9 +209,10 @@ END_TEST
 START_TEST(trial_waits_in_redis_for_its_key)
 {
     add_jobs("job", 1, 0);
-    join(bus, "job",
-         _i ? "group=g retries=1 deliver=workers key=attr:k" : "group=g retries=1 deliver=workers",
-         work, &first);
+    must_subscribe(bus, "job",
+                   _i ? "group=g retries=1 deliver=workers key=attr:k"
+                      : "group=g retries=1 deliver=workers",
+                   work, &first);
     expect_count(&first.started, 1, SOON);
     add_jobs("job", 1, 1);
     expect_stat(bus, "group_takeovers", _i, SOON); /* to read the attribute */
@@ -354,9 +349,9 @@ static int make_adaptive(evbus_sub *sub, evbus_event *event, void *member_sub)
 START_TEST(hung_member_returns_its_grown_window)
 {
     add_jobs("job", 1000, 0);
-    evbus_sub *sub = join(bus, "job", WIDE "size=400", work, &first);
+    evbus_sub *sub = must_subscribe(bus, "job", WIDE "size=400", work, &first);
     expect_stat(bus, "group_deliveries", 200, SOON);
-    join(other, "job", WIDE "size=1", work, &second);
+    must_subscribe(other, "job", WIDE "size=1", work, &second);
     expect_count(&second.started, 1, SOON);
     bus_subscribe(bus, "adapt", NULL, make_adaptive, sub);
     bus_publish(bus, "adapt", "{}");
@@ -373,10 +368,10 @@ START_TEST(unstarted_jobs_move_to_a_partly_busy_member)
     bus_end(other);
     other = open_bus("other", "4");
     add_jobs("job", 6, 0);
-    join(bus, "job", WIDE "size=6", work, &first);
+    must_subscribe(bus, "job", WIDE "size=6", work, &first);
     expect_held("me", 6);
     add_jobs("job", 1, 0);
-    join(other, "job", WIDE, work, &second);
+    must_subscribe(other, "job", WIDE, work, &second);
     expect_count(&second.started, 3, SOON);
 }
 END_TEST
@@ -384,10 +379,10 @@ END_TEST
 START_TEST(timeout_returns_jobs_if_other_groups_have_the_other_threads)
 {
     add_jobs("busy", 3, 0);
-    join(bus, "busy", WIDE, work, &second);
+    must_subscribe(bus, "busy", WIDE, work, &second);
     expect_count(&second.started, 3, SOON);
     add_jobs("job", 5, 0);
-    join(bus, "job", WIDE "timeout=100ms", work, &first);
+    must_subscribe(bus, "job", WIDE "timeout=100ms", work, &first);
     expect_count(&first.started, 1, SOON);
     expect_held("me", 0);
     second.allowed = ALL;
@@ -409,7 +404,7 @@ static int hang_once(evbus_sub *sub, evbus_event *event, void *user)
 START_TEST(timeout_returns_nothing_while_threads_are_free)
 {
     add_jobs("job", 20, 0);
-    join(bus, "job", "group=g deliver=workers retries=0 timeout=1h", hang_once, &handled);
+    must_subscribe(bus, "job", "group=g deliver=workers retries=0 timeout=1h", hang_once, &handled);
     expect_count(&handled, 19, SOON);
     ck_assert_int_eq(evbus_stat(bus, "group_deliveries"), 20);
 }
@@ -445,7 +440,7 @@ START_TEST(returned_jobs_do_not_stay_parked)
     evb_flow_add(flow, EVB_WHOLE_OUTBOX); /* as if its follow-ups had filled the outbox */
     ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 0);
     ck_assert(flow->has_parked);
-    join(other, "job", "group=g limit=5", handle_count, &handled);
+    must_subscribe(other, "job", "group=g limit=5", handle_count, &handled);
     expect_count(&handled, 5, SOON);
     ck_assert(!flow->has_parked);
     evb_flow_release(flow, EVB_WHOLE_OUTBOX);
@@ -468,7 +463,7 @@ static int reject_after_lapse(evbus_sub *sub, evbus_event *event, void *user)
 
 START_TEST(rejection_counts_unless_the_job_was_taken_over)
 {
-    join(bus, "job.*", _i ? "group=g key=type" : "group=g", reject_after_lapse, &handled);
+    must_subscribe(bus, "job.*", _i ? "group=g key=type" : "group=g", reject_after_lapse, &handled);
     bus_publish(bus, "job.a", "{}");
     expect_stat(bus, "group_dead", 1, SOON);
     ck_assert_int_eq(handled, 1);

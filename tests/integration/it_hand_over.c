@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "features/replay/replay_state.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -46,12 +47,6 @@ static void end(void)
     server_free(server);
 }
 
-static evbus_sub *confirmed(evbus_sub *sub)
-{
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
-    return sub;
-}
-
 static void publish(evbus *from, const char *data, int count)
 {
     for (int i = 0; i < count; i++)
@@ -83,8 +78,8 @@ static void close_bus(void)
 static void run_successor(const char *options)
 {
     successor = open_bus("30s");
-    confirmed(bus_subscribe(successor, "job", strstr(options, "leader") ? "leader=n" : "durable=n",
-                            inherit, NULL));
+    must_confirm(bus_subscribe(
+        successor, "job", strstr(options, "leader") ? "leader=n" : "durable=n", inherit, NULL));
     publish(peer, "\"last\"", 1);
     expect_count(&finished, 1, SOON);
 }
@@ -113,7 +108,7 @@ static const char *const without_echo[] = {
 START_TEST(final_checkpoint_passes_own_events)
 {
     begin("30s");
-    confirmed(bus_subscribe(bus, "job", without_echo[_i], handle, bus));
+    must_confirm(bus_subscribe(bus, "job", without_echo[_i], handle, bus));
     publish(peer, "1", 9);
     expect_count(&started, 1, SOON);
     expect_stat(bus, "queued", 8, SOON);
@@ -149,7 +144,7 @@ END_TEST
 START_TEST(unsubscribing_passes_own_events)
 {
     begin("30s");
-    evbus_sub *sub = confirmed(bus_subscribe(bus, "job", without_echo[_i], handle, bus));
+    evbus_sub *sub = must_confirm(bus_subscribe(bus, "job", without_echo[_i], handle, bus));
     allowed = INT_MAX;
     publish(peer, "1", 5);
     expect_count(&started, 5, SOON);
@@ -164,7 +159,7 @@ END_TEST
 START_TEST(final_checkpoint_stops_before_an_unhandled_event)
 {
     begin("30s");
-    confirmed(bus_subscribe(bus, "job", without_echo[_i], handle, bus));
+    must_confirm(bus_subscribe(bus, "job", without_echo[_i], handle, bus));
     publish(peer, "1", 1);
     expect_count(&started, 1, SOON);
     publish(bus, "\"own\"", 3);
@@ -201,8 +196,8 @@ static evbus_sub *begin_with_backlog(int kind, const char *interval)
         queue = evbus_queue_open(bus, NULL);
         ck_assert_int_eq(pthread_create(&consumer, NULL, consume, NULL), 0);
     }
-    evbus_sub *sub = confirmed(queue ? evbus_queue_subscribe(queue, "job", slow[kind], 0)
-                                     : bus_subscribe(bus, "job", slow[kind], handle, NULL));
+    evbus_sub *sub = must_confirm(queue ? evbus_queue_subscribe(queue, "job", slow[kind], 0)
+                                        : bus_subscribe(bus, "job", slow[kind], handle, NULL));
     publish(peer, "1", EVENTS);
     expect_count(&started, 1, SOON);
     expect_stat(bus, "queued", EVENTS - 1, SOON);
@@ -305,7 +300,7 @@ static void begin_closing_with_holes(const char *options)
 {
     static atomic_int fast;
     begin("30s");
-    confirmed(bus_subscribe(bus, "job", options, handle_by_key, &fast));
+    must_confirm(bus_subscribe(bus, "job", options, handle_by_key, &fast));
     publish(peer, "1", 5);
     evbus_event *keyed = evbus_event_new("job");
     evbus_event_set_attr(keyed, "key", "fast");

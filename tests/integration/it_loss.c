@@ -1,5 +1,6 @@
 /* it_loss.c - each way to drop an accepted event has its count and its log line. */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -306,18 +307,12 @@ START_TEST(claim_that_cannot_be_taken)
 }
 END_TEST
 
-static int fail_always(evbus_sub *sub, evbus_event *event, void *user)
-{
-    (void)sub, (void)event, (void)user;
-    return -1;
-}
-
 static const char *const handlers[] = {"deliver=loop", "deliver=inline", "deliver=workers"};
 
 START_TEST(failing_handler)
 {
     watch(bus_with(NULL), "failure in the handler of the subscription to t", "");
-    bus_subscribe(bus, "t", handlers[_i], fail_always, NULL);
+    bus_subscribe(bus, "t", handlers[_i], handle_fail, NULL);
     publish(200);
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     expect_reported("failed", 200);
@@ -335,9 +330,9 @@ static const struct {
     const char *options;
     evbus_event_fn handler;
     int failures, level, logged;
-} jobs[] = {{"group=g retries=4", fail_always, 5, EVBUS_LOG_INFO, 2},
-            {"group=g retries=4", fail_always, 5, EVBUS_LOG_WARNING, 3},
-            {"group=g retries=0", fail_always, 1, EVBUS_LOG_WARNING, 1},
+} jobs[] = {{"group=g retries=4", handle_fail, 5, EVBUS_LOG_INFO, 2},
+            {"group=g retries=4", handle_fail, 5, EVBUS_LOG_WARNING, 3},
+            {"group=g retries=0", handle_fail, 1, EVBUS_LOG_WARNING, 1},
             {"group=g retries=4", reject, 1, EVBUS_LOG_WARNING, 1}};
 
 START_TEST(job_warns_when_it_keeps_failing_or_has_no_retry)
@@ -364,7 +359,7 @@ START_TEST(failure_names_the_fate_of_its_event)
     server = server_start(NULL);
     watch(server_bus(server, "group.retry.delay", "0", NULL), "failure in the handler",
           fates[_i][1]);
-    evbus_sub *sub = bus_subscribe(bus, "t", fates[_i][0], fail_always, NULL);
+    evbus_sub *sub = bus_subscribe(bus, "t", fates[_i][0], handle_fail, NULL);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     publish(1);
     expect_count(&lines, 1, SOON);

@@ -5,6 +5,7 @@
  */
 #include "harness/bus.h"
 #include "harness/process.h"
+#include "harness/server.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <arpa/inet.h>
@@ -187,13 +188,6 @@ static evbus *bus_by_name(const char *host, const struct server *server, const c
                     "reconnect.backoff", "10ms", "reconnect.backoff.max", "100ms", NULL);
 }
 
-static struct server *server_there(void)
-{
-    struct server *server = server_plan(true, NULL);
-    server_run(server);
-    return server;
-}
-
 /* ---- the tests ---- */
 
 static void fill_and_free(void *memory)
@@ -212,7 +206,7 @@ START_TEST(answers_apart)
     atomic_store(&names.late_ms, 3300);
     evbus_set_allocator(malloc, realloc, fill_and_free);
     event_set_mem_functions(malloc, realloc, fill_and_free);
-    struct server *server = server_there();
+    struct server *server = server_start_tcp(NULL);
     evbus *bus = bus_by_name("redis.example", server, "1m");
     expect_connected(bus, SOON);
     bus_end(bus);
@@ -234,7 +228,7 @@ START_TEST(first_name_server_is_dead)
     dead.sin_addr.s_addr = htonl(INADDR_LOOPBACK + 1);
     mute = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     ck_assert_int_eq(bind(mute, (struct sockaddr *)&dead, sizeof dead), 0);
-    struct server *server = server_there();
+    struct server *server = server_start_tcp(NULL);
     int before = dup(STDERR_FILENO);
     dup2(fd, STDERR_FILENO);
     evbus *bus = bus_by_name("redis.example", server, "1s");
@@ -253,7 +247,7 @@ START_TEST(truncated_answers)
     if (!move_in(PATIENT_RESOLVER))
         return;
     atomic_store(&names.truncates, true);
-    struct server *server = server_there();
+    struct server *server = server_start_tcp(NULL);
     evbus *bus = bus_by_name("redis.example", server, "1m");
     expect_connected(bus, SOON);
     bus_end(bus);

@@ -1,6 +1,7 @@
 /* it_notices.c - a bus that cannot work says so on standard error, without a log. Each case runs
  * this program again, because the library notes descriptor 2 when it is loaded. */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/clock.h"
 #include "harness/program.h"
 #include "harness/server.h"
@@ -70,12 +71,6 @@ static char *self;
 
 /* ---- the programs ---- */
 
-static int on_event(evbus_sub *sub, evbus_event *event, void *user)
-{
-    (void)sub, (void)event, (void)user;
-    return 0;
-}
-
 static bool has_failed(void *bus)
 {
     return evbus_stat(bus, "connect_errors") > 0;
@@ -93,7 +88,7 @@ static bool pass_time(void)
 static int run_row(const struct row *row)
 {
     evbus *bus = evbus_open_env(NULL, row->settings);
-    evbus_sub *sub = evbus_subscribe(bus, "order.paid", row->options, on_event, NULL);
+    evbus_sub *sub = evbus_subscribe(bus, "order.paid", row->options, handle_ok, NULL);
     bool is_good = sub != NULL;
     if (row->steps & FAIL)
         is_good = is_good && until(has_failed, bus, PATIENCE_MS);
@@ -152,7 +147,7 @@ START_TEST(each_cause_is_written_once)
     snprintf(number, sizeof number, "%d", _i);
     evbus *holder = row->steps & STANDBY ? server_bus(server, NULL) : NULL;
     if (holder) {
-        evbus_sub *sub = bus_subscribe(holder, "order.paid", row->options, on_event, NULL);
+        evbus_sub *sub = bus_subscribe(holder, "order.paid", row->options, handle_ok, NULL);
         ck_assert_int_eq(evbus_sub_wait(sub, PATIENCE_MS), 0);
     }
     if (row->variable)

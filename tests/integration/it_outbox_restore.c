@@ -3,6 +3,7 @@
  * and the file has the stated capacity.
  */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/cluster.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
@@ -110,11 +111,6 @@ START_TEST(backlog_limit_does_not_discard_restored_events)
 }
 END_TEST
 
-static void ignore_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
-{
-    (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
-}
-
 static void copy_outbox(const char *path)
 {
     char block[4096];
@@ -144,7 +140,7 @@ START_TEST(earlier_refusal_stands_and_causes_a_gap)
     /* The copy is what a crash leaves while the event awaits its reply. */
     server_stop(server);
     evbus_event *event = event_numbered(types[0], 0, 2, 0);
-    ck_assert_int_gt(evbus_publish_report(from, event, 0, ignore_report, NULL), 0);
+    ck_assert_int_gt(evbus_publish_report(from, event, 0, report_ignore, NULL), 0);
     evbus_event_unref(event);
     snprintf(copy, sizeof copy, "%s.copy", file);
     copy_outbox(copy);

@@ -5,6 +5,7 @@
  */
 #include "base/map.h"
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -787,14 +788,9 @@ END_TEST
 
 /* ---- each way of publishing ---- */
 
-static void ignore_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
-{
-    (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
-}
-
 static int publish_confirmed(evbus *to, evbus_event *event, int how)
 {
-    return evbus_publish_report(to, event, how, ignore_report, NULL);
+    return evbus_publish_report(to, event, how, report_ignore, NULL);
 }
 
 static int publish_through_queue(evbus *to, evbus_event *event, int how)

@@ -2,6 +2,7 @@
  * survive the move of slots and the death of a master. */
 #include "base/list.h"
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/cluster.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -99,15 +100,6 @@ static void teardown(void)
 
 /* ---- what works on one server ---- */
 
-static int answer(evbus_sub *sub, evbus_event *event, void *bus)
-{
-    evbus_event *reply = evbus_event_new("pong");
-    (void)sub;
-    ck_assert_int_eq(evbus_reply(bus, event, reply), 0);
-    evbus_event_unref(reply);
-    return 0;
-}
-
 START_TEST(events)
 {
     struct lane exact[TYPES] = {0}, pattern[TYPES] = {0};
@@ -135,7 +127,7 @@ START_TEST(requests)
 {
     evbus *from = open_bus("from"), *to = open_bus("to");
     for (int i = 0; i < TYPES; i++) {
-        evbus_sub *sub = bus_subscribe(to, type_of(i), NULL, answer, to);
+        evbus_sub *sub = bus_subscribe(to, type_of(i), NULL, handle_ping, to);
         ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
         evbus_event *question = evbus_event_new(type_of(i));
         evbus_event *reply = evbus_request(from, question, suite_patience(SOON));

@@ -1,6 +1,7 @@
 /* it_silent_gaps.c - losses that leave no hole in the history are reported as gaps too: events that
  * a publisher drops, events that are never stored, and evicted checkpoints. */
 #include "fixtures/acl.h"
+#include "harness/callbacks.h"
 #include "harness/cluster.h"
 
 #define STATE     "evbus:history:{0}:state"
@@ -95,11 +96,6 @@ static void forget_gaps(struct peer *peer)
     pthread_mutex_lock(&peer->lock);
     peer->gaps[0] = '\0';
     pthread_mutex_unlock(&peer->lock);
-}
-
-static bool leads(void *sub)
-{
-    return evbus_sub_stat(sub, "leading") > 0;
 }
 
 static bool is_recorded(void *type)
@@ -301,7 +297,7 @@ START_TEST(successor_gets_a_gap_once)
     expect_only(&subscriber, "dropped t.a,"); /* the bus has read the record again */
     forget_gaps(&subscriber);
     close_peer(&holder);
-    ck_assert(until(leads, next, SOON));
+    ck_assert(until(sub_is_leading, next, SOON));
     bus_publish(subscriber.bus, "t.b", "1");
     expect_count(&subscriber.events, 1, SOON);
     expect_only(&subscriber, "");

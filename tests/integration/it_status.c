@@ -1,5 +1,6 @@
 /* it_status.c - status reports through real servers: the library's list, the tool, doctor. */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/cluster.h"
 #include "harness/program.h"
 #include "harness/sentinel.h"
@@ -363,11 +364,6 @@ static void expect_tool(const char *script, int status, const char *const texts[
 #define EXPECT_TOOL(script, status, ...)                                                           \
     expect_tool(script, status, (const char *const[]){__VA_ARGS__, NULL})
 
-static bool is_leading(void *sub)
-{
-    return evbus_sub_stat(sub, "leading") > 0;
-}
-
 START_TEST(tool_shows_losses_leaders_and_retention)
 {
     server = server_start(NULL);
@@ -377,7 +373,7 @@ START_TEST(tool_shows_losses_leaders_and_retention)
     evbus_queue *queue = evbus_queue_open(mail, "size=4 full=drop-oldest");
     evbus_sub *sub = evbus_queue_subscribe(queue, "order.paid", NULL, 0);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
-    ck_assert(until(is_leading, leader, SOON));
+    ck_assert(until(sub_is_leading, leader, SOON));
     for (int i = 0; i < 10; i++)
         bus_publish(shop, "order.paid", NULL);
     expect_stat(mail, "dropped", 6, SOON);

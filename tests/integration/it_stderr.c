@@ -1,5 +1,6 @@
 /* it_stderr.c - what a program without a log finds on standard error. Each case runs this program
  * again, because the library notes descriptor 2 when it is loaded. */
+#include "harness/callbacks.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -20,11 +21,6 @@ static char output[8192];
 
 /* ---- the program ---- */
 
-static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
-{
-    (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
-}
-
 static void overflow_queue(evbus *bus, const char *options)
 {
     evbus_queue *queue = evbus_queue_open(bus, options);
@@ -43,7 +39,7 @@ static void publish_in_an_outage(evbus *bus, const char *steps)
     for (int i = 0; i < 11; i++) {
         evbus_event *event = evbus_event_new("t");
         if (strstr(steps, "report") && (i > 0 || !strstr(steps, "report-ten")))
-            evbus_publish_report(bus, event, 0, on_report, NULL);
+            evbus_publish_report(bus, event, 0, report_ignore, NULL);
         else
             evbus_publish_event(bus, event, strstr(steps, "batch") ? EVBUS_BATCH : 0);
         evbus_event_unref(event);

@@ -1,6 +1,8 @@
 /* it_tool_guest.c - the evbus tool leaves the history, keys and outbox file of services alone. */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/program.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -94,12 +96,6 @@ static void leave_history(const char *ttl, int events)
 
 /* ---- inspecting ---- */
 
-static int fail_event(evbus_sub *sub, evbus_event *event, void *user)
-{
-    (void)sub, (void)event, (void)user;
-    return -1;
-}
-
 static void wait_for_letter(evbus *bus, char id[64])
 {
     id[0] = '\0';
@@ -119,7 +115,7 @@ static void leave_work(char letter[64])
     server_command(server, "XADD " STREAM " %lld-1 c evbus:events:old e {}",
                    (long long)(now_wall_us() / 1000 - 2 * HOUR_MS));
     evbus *bus = server_bus(server, "history.ttl", "30d", NULL);
-    evbus_sub *sub = bus_subscribe(bus, "job.new", "group=g retries=0", fail_event, NULL);
+    evbus_sub *sub = bus_subscribe(bus, "job.new", "group=g retries=0", handle_fail, NULL);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     bus_publish(bus, "job.new", "{}");
     wait_for_letter(bus, letter);
@@ -411,12 +407,6 @@ static evbus *open_worker(const char *pattern, const char *options, const char *
     return bus;
 }
 
-static void stop_worker(evbus *bus)
-{
-    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
-    bus_end(bus);
-}
-
 static void expect_text(const char *wanted, const char *command)
 {
     char *text = server_text(server, command);
@@ -439,7 +429,7 @@ static const struct {
 
 START_TEST(member_keeps_the_lifetime_of_the_group)
 {
-    stop_worker(open_worker("job", "group=a-b", "group.ttl", lifetimes[_i].worker));
+    must_close(open_worker("job", "group=a-b", "group.ttl", lifetimes[_i].worker));
     RUN("pub", "job", "1");
     ck_assert_int_ge(server_command(server, lifetimes[_i].then, "(ttl) a-b:evbus:events:job"), 0);
     RUN("-X", lifetimes[_i].tool, "sub", "--group=a-b", "-C1", "job");
@@ -467,7 +457,7 @@ static bool is_fed(void *unused)
 /* The tool feeds the group with the events of a publisher that may not run ZADD. */
 START_TEST(member_keeps_the_ordering_key)
 {
-    stop_worker(open_worker("job.*", "group=g key=attr:user", "group.reclaim", "10m"));
+    must_close(open_worker("job.*", "group=g key=attr:user", "group.reclaim", "10m"));
     server_command(server, "PERSIST evbus:order" OF_GROUP);
     server_command(server, "PERSIST evbus:reclaim" OF_GROUP);
     char *argv[] = {(char *)program_built("evbus"),

@@ -1,6 +1,7 @@
 /* it_unsharded.c - what is particular to a real Redis Cluster with cluster.sharding=no.
  * tests/variants/unsharded.sh runs the tests of the features there. */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/cluster.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -79,15 +80,6 @@ static void expect_advice(evbus *bus, const char *words)
         ck_assert_msg(wait_more(&wait), "no \"%s\" in %s", words, evbus_health_json(bus));
 }
 
-static int answer(evbus_sub *sub, evbus_event *event, void *bus)
-{
-    evbus_event *reply = evbus_event_new("pong");
-    (void)sub;
-    ck_assert_int_eq(evbus_reply(bus, event, reply), 0);
-    evbus_event_unref(reply);
-    return 0;
-}
-
 /* A bus with redis.host is an ordinary Pub/Sub client of its node. */
 START_TEST(clients_of_other_nodes_take_part)
 {
@@ -105,7 +97,7 @@ START_TEST(clients_of_other_nodes_take_part)
     expect_count(&there, 2, SOON);
 
     evbus_event *question = evbus_event_new("price"), *unheard = evbus_event_new("nobody");
-    evbus_sub *sub = bus_subscribe(plain, "price", NULL, answer, plain);
+    evbus_sub *sub = bus_subscribe(plain, "price", NULL, handle_ping, plain);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     evbus_event *reply = evbus_request(bus, question, suite_patience(SOON));
     ck_assert_msg(reply != NULL, "%s", evbus_last_error());

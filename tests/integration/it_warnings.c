@@ -1,6 +1,7 @@
 /* it_warnings.c - a program that cannot work gets one warning with the cause and the remedy, and a
  * similar one that works gets none. */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <pthread.h>
@@ -408,11 +409,6 @@ static bool has_been_refused(void *sub)
     return evbus_stat(bus, "not_leading") >= 5;
 }
 
-static bool is_leading(void *sub)
-{
-    return evbus_sub_stat(sub, "leading") > 0;
-}
-
 START_TEST(leader_that_stops_polling)
 {
     static const char *const options[] = {"leader=a poll=10ms", "leader=b poll=10ms away=none",
@@ -422,7 +418,7 @@ START_TEST(leader_that_stops_polling)
         struct server *server = server_start(NULL);
         watch(server_bus(server, "lease.ttl", "2s", NULL));
         evbus_sub *sub = bus_subscribe(bus, "task", options[i], handle_count, &polls);
-        ck_assert(until(is_leading, sub, SOON));
+        ck_assert(until(sub_is_leading, sub, SOON));
         server_kill(server);
         if (i < 2)
             ck_assert(until(has_been_refused, sub, SOON));
@@ -449,8 +445,8 @@ START_TEST(follower_has_no_polls_to_lose)
     atomic_int polls = 0;
     struct server *server = server_start(NULL);
     evbus *leader = server_bus(server, "lease.ttl", "60s", NULL);
-    ck_assert(
-        until(is_leading, bus_subscribe(leader, "task", "leader=a", handle_count, &polls), SOON));
+    ck_assert(until(sub_is_leading, bus_subscribe(leader, "task", "leader=a", handle_count, &polls),
+                    SOON));
     watch(server_bus(server, "lease.ttl", "60s", NULL));
     evbus_sub *sub = bus_subscribe(bus, "task", "leader=a poll=10ms", handle_count, &polls);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);

@@ -1,6 +1,7 @@
 /* test_explicit.c - ack=explicit on a bus without Redis: order, concurrency, the end, closing. */
 #include "base/clock.h"
 #include "fixtures/unit.h"
+#include "harness/must.h"
 #include <evbus_libevent.h>
 #include <event2/event.h>
 #include <poll.h>
@@ -65,12 +66,6 @@ static evbus_event *take(int number)
     ck_assert_int_eq(tag, TAG);
     ck_assert_int_eq(number_of(event), number);
     return event;
-}
-
-static void finish(evbus_event *event)
-{
-    ck_assert_int_eq(evbus_event_ack(event), 0);
-    evbus_event_unref(event);
 }
 
 static void expect_nothing(void)
@@ -170,9 +165,9 @@ START_TEST(end_is_reported_after_the_last_event_in_flight)
         evbus_unsubscribe(sub);
         sub = NULL;
     }
-    finish(second);
+    must_ack(second);
     expect_nothing();
-    finish(first);
+    must_ack(first);
     expect_end();
     expect_nothing();
     end();
@@ -203,11 +198,11 @@ START_TEST(closing_drains_and_lets_any_thread_publish)
     ck_assert_int_eq(evbus_close_async(bus, SOON, on_closed, NULL), 0);
     thread_join(thread_start(publish_elsewhere, &result));
     ck_assert_int_gt(result, 0);
-    finish(first);
-    finish(take(1));
+    must_ack(first);
+    must_ack(take(1));
     evbus_event *last = take(2);
     ck_assert_int_eq(atomic_load(&closed), 0);
-    finish(last);
+    must_ack(last);
     ck_assert_int_eq(evbus_publish(bus, "t.0", "3"), EVBUS_ECLOSED);
     expect_end();
     ck_assert_int_eq(evbus_queue_next(queue, SOON, &none, NULL), EVBUS_ECLOSED);
@@ -229,7 +224,7 @@ START_TEST(closing_ends_although_another_thread_keeps_publishing)
     for (int round = 0; result > 0; round++) {
         ck_assert_int_le(round, EVB_HOPS_MOST);
         thread_join(thread_start(publish_elsewhere, &result));
-        finish(event);
+        must_ack(event);
         event = result > 0 ? take(2) : NULL;
     }
     ck_assert_int_eq(evbus_close(bus, SOON), 0);
@@ -251,7 +246,7 @@ START_TEST(child_cannot_complete_its_parents_event)
         _exit(rc != EVBUS_EFORK);
     }
     ck_assert(waitpid(child, &status, 0) == child && status == 0);
-    finish(event);
+    must_ack(event);
     end();
 }
 END_TEST
@@ -375,7 +370,7 @@ START_TEST(trace_hook_sees_each_result)
     publish(0, 0);
     publish(0, 1);
     evbus_event_unref(take(0));
-    finish(take(0));
+    must_ack(take(0));
     evbus_event *event = take(1);
     evbus_event_nack(event, -1);
     evbus_event_unref(event);
@@ -427,7 +422,7 @@ START_TEST(event_survives_a_failed_allocation)
     atomic_store(&memory_left, _i);
     int rc = evbus_queue_next(queue, 0, &event, NULL);
     atomic_store(&memory_left, -1);
-    finish(rc == 1 ? event : take(0));
+    must_ack(rc == 1 ? event : take(0));
     ck_assert(rc == 1 || rc == EVBUS_ENOMEM);
     end();
 }

@@ -3,10 +3,10 @@
 #include "fixtures/simtime.h"
 #include "harness/bus.h"
 #include "harness/http.h"
+#include "harness/process.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <arpa/inet.h>
-#include <dirent.h>
 #include <errno.h>
 #include <evbus_libevent.h>
 #include <event2/event.h>
@@ -119,16 +119,6 @@ static const char *read_all(int fd)
     return text;
 }
 
-static int count_descriptors(void)
-{
-    int count = 0;
-    DIR *folder = opendir("/proc/self/fd");
-    while (readdir(folder))
-        count++;
-    closedir(folder);
-    return count;
-}
-
 static evbus *open_on(struct event_base *base)
 {
     evbus_config *config = evbus_config_new();
@@ -216,11 +206,11 @@ START_TEST(idle_connections_are_bounded_and_do_not_block_probes)
     enum { IDLE = 80 };
     int idle[IDLE];
     evbus *bus = open_bus();
-    int before = count_descriptors();
+    int before = process_fds();
     for (int i = 0; i < IDLE; i++)
         idle[i] = connect_and_send(socket_new(), i % 2 ? "" : "GET /hea");
     http_expect(port, "GET /health/live", "200 OK", "true");
-    ck_assert_int_le(count_descriptors() - before - IDLE, 32);
+    ck_assert_int_le(process_fds() - before - IDLE, 32);
     for (int i = 0; i < IDLE; i++)
         close(idle[i]);
     bus_end(bus);
