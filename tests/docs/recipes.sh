@@ -15,7 +15,7 @@ export "${patient_settings[@]}"
 
 evbus() { "$B/evbus" "$@" --timeout 40s; }
 
-redis() { redis-cli -s "$work/redis" "$@"; }
+redis() { redis-cli -s "${EVBUS_REDIS_URL#unix://}" "$@"; }
 
 within() { # within COMMAND...: 30 s
     local end=$((SECONDS + 30))

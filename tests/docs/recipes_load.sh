@@ -148,6 +148,91 @@ relays_each_row_once() {
     all_succeed "${relays[@]}" && has_events order.placed 300 && one_event_for_each_row
 }
 
+has_accepted() { # has_accepted PORT COUNT
+    curl -sS --noproxy '*' -m 40 "http://127.0.0.1:$1/metrics" | grep -x "evbus_events_accepted_total{.*} $2"
+}
+
+# Each child publishes worker.started and 100 events, and 100 more between the signal and closing.
+counts_and_sends_the_events_of_each_child() { # [SIGNAL]
+    local ports port
+    read -ra ports < <(free_ports 3)
+    PORTS=$(printf '%6d' "${ports[@]}") spawn 1 prefork_serving
+    for port in "${ports[@]}"; do
+        within has_accepted "$port" 101 || return
+    done
+    kill -"${1-TERM}" "${spawned[@]}" && within has_ended "${spawned[@]}" && has_events client.served 600
+}
+
+closes_each_child_after_sigint() { counts_and_sends_the_events_of_each_child INT; }
+
+start_schedulers() { FIRST_SECOND=$(($(date +%s) + 1)) spawn "$1" schedule_counted; } # start_schedulers COUNT
+
+reports_each_period_once() { start_schedulers 3 && each_once ^report && all_acknowledged && has_events report.due $load; }
+
+# A report that blocked the loop would also stop the renewal of its job, and another process would repeat it.
+keeps_its_schedule_during_a_long_report() {
+    touch "$work/hold"
+    start_schedulers 1 && within has_events report.due $load && rm "$work/hold" && each_once ^report
+}
+
+with_outage_settings() { # with_outage_settings OUTBOX_NAME COMMAND...
+    local key value
+    while read -r key _ value; do
+        key=${key^^}
+        local -x "EVBUS_${key//./_}=${value/\/var\/lib\/shop/$work/outage/$1}"
+    done < <(fenced <(section Surviving) ini)
+    mkdir -p "$work/outage/$1" && EVBUS_OUTBOX_BYTES=1MiB "${@:2}"
+}
+
+start_persistent_redis() { # sets server
+    redis-server --port 0 --unixsocket "$work/outage/redis" --dir "$work/outage" --save '' --appendonly yes \
+        --appendfsync always >>"$work/outage/log" 2>&1 &
+    server=$!
+    within shows PONG redis ping
+}
+
+# Redis is killed with jobs in flight and waiting. Three publishers then wait a week for it, and are killed too.
+run_outage() {
+    local n
+    touch "$work/hold"
+    for n in 1 2 3; do
+        with_outage_settings "worker$n" spawn 1 worker
+    done
+    within has_members 3 && publish_numbered order.paid id && within lines ^invoice || return
+    kill -9 "$server"
+    wait "$server"
+    rm "$work/hold"
+    for n in 1 2 3; do
+        with_outage_settings "shop$n" "$work/week" publish $((n * load + 1)) $((n * load + load))
+        [ $? = 137 ] || return
+    done
+    start_persistent_redis || return
+    for n in 1 2 3; do
+        with_outage_settings "shop$n" spawn 1 worker
+    done
+    within has_events invoice.sent $((4 * load)) && all_acknowledged && has_events order.paid $((4 * load)) &&
+        diff <(lines ^invoice | cut -d ' ' -f 4 | sort -nu) <(seq $((4 * load)))
+}
+
+loses_nothing_while_redis_is_down_for_a_week() {
+    local -x EVBUS_REDIS_URL=unix://$work/outage/redis EVBUS_RECONNECT_BACKOFF_MAX=200ms
+    local server status=0
+    rm -rf "$work/outage"
+    mkdir "$work/outage" && start_persistent_redis && run_outage || status=1
+    spawned+=("$server")
+    return $status
+}
+
+loses_nothing_while_subscribers_are_down_for_a_week() {
+    EVBUS_REDIS_URL=memory:// with_outage_settings resume "$work/week" resume $load >>"$work/load.out" &&
+        has_lines ^group $load && has_lines ^durable $load && all_differ got
+}
+
+refuses_events_when_its_outbox_is_full() {
+    EVBUS_REDIS_URL=unix://$work/no-redis EVBUS_OUTBOX_EVENTS=100 \
+        with_outage_settings full fails_with outbox.events "$work/week" publish 1 $load
+}
+
 variant() { # variant NAME HEADING SED_SCRIPT
     check "$1 compiles" build "$1" "$2" "$patient; $line_buffered; $3" -include "$work/pace.h"
 }
@@ -157,13 +242,25 @@ variant requester 'The requester' "s|time(NULL) >= deadline|deadline \\&\\& acce
 variant priorities_prefetched Priorities "s/for (int rc/await_jobs(high, $load); await_jobs(low, 1); &/"
 variant batches_prefetched 'Handling jobs' "s/for (int n/await_jobs(queue, $load); &/"
 
+serve='for (int i = 0; i < 100; i++) { evbus_publish(bus, "client.served", NULL); pace(0); }'
+variant prefork_serving 'A prefork' "s/WORKERS = 2/WORKERS = 3/; s/9460 + slot/atoi(getenv(\"PORTS\") + 6 * slot)/
+    s/sigwait(stop, &number);/$serve & ${serve/pace(0);/}/"
+# This clock advances by the program's own pause, so a delayed process skips no period. It stops after $load periods.
+variant schedule_counted Recurring "s/3600000LL/10LL/; s|clock_gettime(.*|static long long ns; \\
+    now = (struct timespec){atoll(getenv(\"FIRST_SECOND\")) + ns / 1000000000, ns % 1000000000}; \\
+    if (ns < ($load - 2) * PERIOD_MS * 1000000) { ns += pause.tv_nsec; }|"
+check 'week compiles' compile week tests/docs/recipes_week.c
+
 for scenario in sends_each_invoice_once records_each_dead_letter answers_each_request collects_only_its_own_replies \
     uses_each_time_slot_once reaches_and_keeps_the_concurrency_limit keeps_only_the_last_edits rejects_only_stale_jobs \
-    handles_both_priorities stores_each_row_once resizes_each_image_once; do
+    handles_both_priorities stores_each_row_once resizes_each_image_once counts_and_sends_the_events_of_each_child \
+    reports_each_period_once loses_nothing_while_redis_is_down_for_a_week; do
     for job_ms in 0 15; do
         check "a recipe ${scenario//_/ }, with jobs of $job_ms ms" under_load $job_ms $scenario
     done
 done
-for scenario in overlaps_slow_calls takes_all_urgent_jobs_first fills_its_batches relays_each_row_once; do
+for scenario in overlaps_slow_calls takes_all_urgent_jobs_first fills_its_batches relays_each_row_once \
+    closes_each_child_after_sigint keeps_its_schedule_during_a_long_report \
+    loses_nothing_while_subscribers_are_down_for_a_week refuses_events_when_its_outbox_is_full; do
     check "a recipe ${scenario//_/ }" under_load 0 $scenario
 done
