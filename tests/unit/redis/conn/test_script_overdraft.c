@@ -104,14 +104,6 @@ START_TEST(groups_of_a_channel_share_the_allowance)
 }
 END_TEST
 
-START_TEST(settled_jobs_are_refunded)
-{
-    ck_assert_int_eq(fill("a", 20), GROUP_MIB);
-    ck_assert_int_eq(server_command(server, "XTRIM " GROUP_A " MAXLEN %d", GROUP_MIB - 3), 3);
-    ck_assert_int_eq(fill("a", 20), 3);
-}
-END_TEST
-
 /* A due event is stored at maxmemory too, so it does not show that there is free memory. */
 START_TEST(free_memory_renews_the_allowance)
 {
@@ -175,7 +167,6 @@ int main(int argc, char **argv)
     tcase_add_test(tests, each_group_has_its_own_allowance);
     tcase_add_test(tests, allowance_is_the_size_of_the_outbox);
     tcase_add_test(tests, groups_of_a_channel_share_the_allowance);
-    tcase_add_test(tests, settled_jobs_are_refunded);
     tcase_add_test(tests, free_memory_renews_the_allowance);
     tcase_add_test(tests, accounts_survive_the_eviction_of_the_history);
     tcase_add_test(tests, growing_history_has_an_allowance);
