@@ -132,7 +132,7 @@ class Subscription:
     dropped: int | None = None
     peak: int = 0
     outcomes: dict[str, int] = field(default_factory=dict)  # its statistics after closing
-    returns: int = 0  # events that it returned without a call
+    returns: list[tuple[str, float]] = field(default_factory=list)  # events that it returned without a call, and when
     calls: list[Call] = field(default_factory=list)
 
     @property
@@ -454,8 +454,8 @@ class ProcessReader(Reader):
     def on_outcomes(self, name: str, delivered: str, failed: str) -> None:
         self.process.subs[name].outcomes = {"delivered": int(delivered), "failed": int(failed)}
 
-    def on_return(self, name: str, _event_id: str) -> None:
-        self.process.subs[name].returns += 1
+    def on_return(self, name: str, event_id: str) -> None:
+        self.process.subs[name].returns.append((event_id, self.at))
 
     def on_metric(self, sample: str, value: str) -> None:
         name = sample.partition("{")[0].removeprefix("evbus_")

@@ -68,7 +68,7 @@ def outcome_bounds(run: Run, sub: Subscription) -> dict[str, Bounds]:
         handled = sum(call.succeeded for call in counted), sum(call.succeeded for call in sub.calls)
         failed = len(counted) - handled[0], len(sub.calls) - handled[1]
         if "timeout" in sub.options:  # On a busy machine, any job may time out.
-            failed = failed[0], len(sub.calls) + sub.returns
+            failed = failed[0], len(sub.calls) + len(sub.returns)
             handled = max(0, len(counted) - sub.outcomes.get("failed", failed[1])), handled[1]
         elif sub.is_queue and sub.unsubscribed < inf:
             handled = 0, handled[1]
@@ -105,7 +105,7 @@ def burial_bounds(run: Run, process: Process) -> Bounds:
     finals = sum(may_be_final(call) and (sub.process is process or not was_recorded(run, call))
                  for sub in run.subs if sub.name in names for call in sub.calls)
     exhausted = sum(reason.startswith(EXHAUSTED_REASON) for each in run.letters.values() for _, reason in each)
-    return least, finals + exhausted + sum(sub.returns for sub in groups if "timeout" in sub.options)
+    return least, finals + exhausted + sum(len(sub.returns) for sub in groups if "timeout" in sub.options)
 
 
 def statistic_bounds(run: Run, process: Process) -> dict[str, Bounds]:

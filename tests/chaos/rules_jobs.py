@@ -3,6 +3,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 from math import inf
 
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, has_file, jumps, may_be_lost, members, met_setback,
@@ -76,7 +77,12 @@ def backlog_end(run: Run, team: Team, due: float, retry: Call) -> float:
 
 
 def is_late_retry(run: Run, team: Team, due: float, retry: Call) -> bool:
-    return is_late(run, team, due, retry) and is_late(run, team, backlog_end(run, team, due, retry), retry)
+    """A job that the program returns goes to the end of the backlog again, so each wait is judged separately."""
+    returns = sorted(at for sub in team for event_id, at in sub.returns
+                     if event_id == retry.event.id and due < at < retry.begin)
+    deliveries = [*(replace(retry, begin=at) for at in returns), retry]
+    return any(is_late(run, team, since, call) and is_late(run, team, backlog_end(run, team, since, call), call)
+               for since, call in zip([due, *returns], deliveries))
 
 
 def retries_keep_their_delay(run: Run) -> Iterator[Finding]:
