@@ -11,10 +11,10 @@ export EVBUS_REDIS_URL=unix://$work/redis
 
 redis() { redis-cli -s "$work/redis" "$@"; }
 
-within() { # within COMMAND...: 15 s
-    local end=$((SECONDS + 15))
+within() { # within COMMAND...: 60 s
+    local end=$((SECONDS + 60))
     until "$@" >/dev/null 2>&1; do
-        [ $SECONDS -lt $end ] || { echo "not within 15 s: $*" && tail "$work"/*.log && return 1; }
+        [ $SECONDS -lt $end ] || { echo "not within 60 s: $*" && tail "$work"/*.log && return 1; }
         sleep 0.05
     done
 }

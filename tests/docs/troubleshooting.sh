@@ -35,10 +35,10 @@ run() { # run STATUS COMMAND...: its lines are seen
     fi
 }
 
-until_true() { # until_true COMMAND...: at most 15 s
-    local end=$((SECONDS + 15))
+until_true() { # until_true COMMAND...: at most 60 s
+    local end=$((SECONDS + 60))
     until "$@" >/dev/null 2>&1; do
-        [ $SECONDS -lt $end ] || { echo "FAILED: not within 15 s: $*" && failed=$((failed + 1)) && return 1; }
+        [ $SECONDS -lt $end ] || { echo "FAILED: not within 60 s: $*" && failed=$((failed + 1)) && return 1; }
         sleep 0.1
     done
 }

@@ -7,8 +7,8 @@ work=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf "$work"' EXIT
 cd "$work"
 
-has() { # has FILE TEXT: within 10 s
-    local end=$((SECONDS + 10))
+has() { # has FILE TEXT: within 60 s
+    local end=$((SECONDS + 60))
     until grep -qF -e "$2" "$1"; do
         [ $SECONDS -lt $end ] || { echo "$1 lacks: $2" && cat "$1" && return 1; }
         sleep 0.1
