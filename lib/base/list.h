@@ -15,16 +15,6 @@ struct evb_node {
     for (struct evb_node *node = (list)->next, *node##_next = node->next; node != (list);          \
          node = node##_next, node##_next = node->next)
 
-static inline int64_t evb_min(int64_t a, int64_t b)
-{
-    return a < b ? a : b;
-}
-
-static inline int64_t evb_max(int64_t a, int64_t b)
-{
-    return a > b ? a : b;
-}
-
 static inline void evb_list_init(struct evb_node *list)
 {
     list->prev = list->next = list;

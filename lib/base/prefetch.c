@@ -1,6 +1,6 @@
 /* prefetch.c - see prefetch.h. */
 #include "base/prefetch.h"
-#include "base/list.h"
+#include "base/minmax.h"
 
 enum {
     PERIOD_LEAST_US = 10000,     /* a shorter period would measure single bursts */

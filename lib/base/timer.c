@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/list.h"
+#include "base/minmax.h"
 #include "base/rand.h"
 #include <event2/event.h>
 #include <limits.h>

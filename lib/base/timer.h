@@ -7,11 +7,12 @@
 #define EVB_TIMER_H
 #include "base/loop.h"
 
-enum evb_timer_kind {                  /* what simulated time does with the timer of an idle bus */
-                      EVB_TIMER_WORK,  /* stops at it */
-                      EVB_TIMER_PAUSE, /* likewise, but waiting until idle fires it early */
-                      EVB_TIMER_HEARTBEAT, /* may skip it */
-                      EVB_TIMER_RENEWAL    /* fires it early, and then skips it */
+/* What simulated time does with the timer of an idle bus. */
+enum evb_timer_kind {
+    EVB_TIMER_WORK,      /* stops at it */
+    EVB_TIMER_PAUSE,     /* likewise, but waiting until idle fires it early */
+    EVB_TIMER_HEARTBEAT, /* may skip it */
+    EVB_TIMER_RENEWAL    /* fires it early, and then skips it */
 };
 
 struct evb_timer {

@@ -1,4 +1,5 @@
 /* report.c - what the bus tells of itself: counters, health and statistics as JSON. Any thread. */
+#include "base/minmax.h"
 #include "bus/states.h"
 #include "base/clock.h"
 #include "base/err.h"

@@ -2,6 +2,7 @@
 #include "bus/simulate_bus.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "bus/drops.h"
 #include "bus/feature.h"
 #include "bus/rollback.h"

@@ -4,15 +4,16 @@
 #define EVB_SIMULATE_BUS_H
 #include "bus/bus.h"
 
-enum evb_request { /* runs on the loop, at the start of its next turn */
-                   EVB_REQUEST_NONE,
-                   EVB_REQUEST_RECONNECT, /* without the backoff, unless the store has an outage */
-                   EVB_REQUEST_END_PAUSES,
-                   EVB_REQUEST_RENEW,        /* leases and groups */
-                   EVB_REQUEST_FIND_BLOCKED, /* handlers that time out by `horizon_ms` */
-                   EVB_REQUEST_CLEAR,        /* disconnect, and discard pending events */
-                   EVB_REQUEST_START,        /* connect again after that */
-                   EVB_REQUEST_END_CLEAR
+/* A request runs on the loop, at the start of its next turn. */
+enum evb_request {
+    EVB_REQUEST_NONE,
+    EVB_REQUEST_RECONNECT, /* without the backoff, unless the store has an outage */
+    EVB_REQUEST_END_PAUSES,
+    EVB_REQUEST_RENEW,        /* leases and groups */
+    EVB_REQUEST_FIND_BLOCKED, /* handlers that time out by `horizon_ms` */
+    EVB_REQUEST_CLEAR,        /* disconnect, and discard pending events */
+    EVB_REQUEST_START,        /* connect again after that */
+    EVB_REQUEST_END_CLEAR
 };
 
 void evb_simulate_init(struct evbus *bus); /* before evb_ahead_join() */

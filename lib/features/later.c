@@ -6,6 +6,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "base/rand.h"
 #include "base/timer.h"
 #include "features/features.h"
@@ -23,14 +24,15 @@ enum {
     UNDECLARED_MOST = 8 /* calls in a row with undeclared group keys before a pause */
 };
 
-enum { /* the items of publish_due.lua's reply */
-       REPLY_WAIT,
-       REPLY_DEPUTY,
-       REPLY_DONE,
-       REPLY_CURSOR,
-       REPLY_PROBLEM,
-       REPLY_GROUPS,
-       REPLY_CHANNELS
+/* The items of publish_due.lua's reply. */
+enum {
+    REPLY_WAIT,
+    REPLY_DEPUTY,
+    REPLY_DONE,
+    REPLY_CURSOR,
+    REPLY_PROBLEM,
+    REPLY_GROUPS,
+    REPLY_CHANNELS
 };
 
 struct later_part { /* the state for one partition */

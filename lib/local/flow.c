@@ -2,6 +2,7 @@
 #include "local/flow.h"
 #include "base/clock.h"
 #include "base/err_assert.h"
+#include "base/minmax.h"
 
 /* Each call that fits reduces `call_share` by one part in this many. */
 enum { DECAY_AFTER_OVERFLOW = 8, DECAY_AFTER_REFUSAL = 24 };

@@ -5,6 +5,7 @@
 #include "base/drop.h"
 #include "base/err_assert.h"
 #include "base/fork.h"
+#include "base/minmax.h"
 #include "local/shortage.h"
 #include <limits.h>
 

@@ -8,6 +8,7 @@
 #include "base/fork.h"
 #include "base/json.h"
 #include "base/map.h"
+#include "base/minmax.h"
 #include "base/plural.h"
 #include "base/timer.h"
 #include "local/explicit.h"

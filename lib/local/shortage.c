@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err_assert.h"
 #include "base/map.h"
+#include "base/minmax.h"
 #include "base/rand.h"
 #include <limits.h>
 

@@ -1,4 +1,5 @@
 /* sub_backlog.c - how a subscription's source measures, resizes and empties its backlog. */
+#include "base/minmax.h"
 #include "local/sub.h"
 
 int64_t evb_sub_free_slots(evbus_sub *sub, int64_t most)

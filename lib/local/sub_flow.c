@@ -2,6 +2,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "local/shortage.h"
 
 enum { CHECK_MOST_MS = 50 };

@@ -1,5 +1,6 @@
 /* sub_wait.c - waits until a subscription has ended. Any thread. */
 #include "base/err.h"
+#include "base/minmax.h"
 #include "base/wait.h"
 #include "local/sub.h"
 #include <errno.h>

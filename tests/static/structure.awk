@@ -39,7 +39,7 @@ FNR == 1001 { say("longer than 1000 lines: which two things live in there?") }
 length($0) > 100 { say("longer than 100 columns") }
 /^#include "/ {
     inc = $2; gsub(/"|\.h/, "", inc)
-    if (inc == me || inc ~ /^base\/(list|plural|way)$/ || own(inc) && own(inc) <= own(me))
+    if (inc == me || inc ~ /^base\/(list|minmax|plural|way)$/ || own(inc) && own(inc) <= own(me))
         next
     if (inc in shared && index(me, inc "_") == 1)
         shared[inc]++

@@ -2,6 +2,7 @@
 #include "features/admin/admin.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "redis/shard/access.h"
 #include <string.h>
 

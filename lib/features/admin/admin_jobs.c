@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json_write.h"
+#include "base/minmax.h"
 #include "config/option.h"
 #include "features/admin/admin_job_row.h"
 #include "features/admin/admin_registry.h"

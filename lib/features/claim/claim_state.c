@@ -1,6 +1,7 @@
 /* claim_state.c - helpers for key claims and event claims: prefix, timer, refusals, closing. */
 #include "features/claim/claim_state.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include <stdio.h>
 
 void evb_claims_name_rights(const struct evbus *bus, char *out, size_t room)

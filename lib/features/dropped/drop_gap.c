@@ -5,6 +5,7 @@
 #include "features/dropped/drop_gap.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "bus/recover.h"
 #include "features/features.h"
 #include "redis/shard/access.h"

@@ -3,6 +3,7 @@
 #include "features/group/group_announce.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "bus/recover.h"
 #include "bus/simulate_bus.h"
 #include "features/dropped/drop_gap.h"

@@ -8,6 +8,7 @@
  */
 #include "features/group/group_read.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "features/group/group_announce.h"
 #include "features/group/group_deliver.h"
 #include "features/group/group_pending.h"

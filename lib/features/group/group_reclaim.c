@@ -1,6 +1,7 @@
 /* group_reclaim.c - takes over the jobs of dead members, with take_over.lua. Loop only. */
 #include "features/group/group_reclaim.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/plural.h"
 #include "features/group/group_dead_store.h"
 #include "features/group/group_deliver.h"

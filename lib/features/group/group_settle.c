@@ -2,6 +2,7 @@
 #include "features/group/group_settle.h"
 #include "base/ascii.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/plural.h"
 #include "features/group/group_dead_letter.h"
 #include "features/group/group_feed.h"

@@ -1,6 +1,7 @@
 /* group_state.c - the state of a group, and the timer and the job that drive it. Loop only. */
 #include "features/group/group_state.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "bus/notices.h"
 #include "local/queue.h"
 #include <evbus.h>

@@ -26,16 +26,17 @@ enum {
     EVB_TAKEOVER_MOST = 64 /* entries in one step */
 };
 
-enum evb_group_load { /* a group's statistics, in events unless noted */
-                      EVB_GROUP_WAITING,
-                      EVB_GROUP_IN_HAND, /* in flight, at any member */
-                      EVB_GROUP_RETRYING,
-                      EVB_GROUP_UNCOPIED, /* an upper bound, see uncopied.lua */
-                      EVB_GROUP_AGE,      /* of the oldest (ms) */
-                      EVB_GROUP_LOST_AT,  /* Unix time of the last loss (ms), or 0 */
-                      EVB_GROUP_AGAIN,    /* redeliveries to this process */
-                      EVB_GROUP_DEAD,     /* dead letters of this process */
-                      EVB_GROUP_LOADS
+/* A group's statistics, in events unless noted. */
+enum evb_group_load {
+    EVB_GROUP_WAITING,
+    EVB_GROUP_IN_HAND, /* in flight, at any member */
+    EVB_GROUP_RETRYING,
+    EVB_GROUP_UNCOPIED, /* an upper bound, see uncopied.lua */
+    EVB_GROUP_AGE,      /* of the oldest (ms) */
+    EVB_GROUP_LOST_AT,  /* Unix time of the last loss (ms), or 0 */
+    EVB_GROUP_AGAIN,    /* redeliveries to this process */
+    EVB_GROUP_DEAD,     /* dead letters of this process */
+    EVB_GROUP_LOADS
 };
 
 struct evb_member { /* the group state of one subscription */
@@ -172,11 +173,12 @@ struct evb_group_scan { /* group_pending.c: for pending entries that never reach
     bool missed;              /* any file: an entry was not tracked, so the next heartbeat scans */
 };
 
-enum evb_takeover_need { /* of a job that waits for a takeover; the numbers are take_over.lua's */
-                         EVB_NEEDS_NOTHING,
-                         EVB_NEEDS_ROOM,     /* it is ordinary work */
-                         EVB_NEEDS_THREAD,   /* it runs as a trial (group_trial.h) */
-                         EVB_NEEDS_ISOLATION /* likewise, and beside no other job of its group */
+/* What a job needs for its takeover. The numbers are take_over.lua's. */
+enum evb_takeover_need {
+    EVB_NEEDS_NOTHING,
+    EVB_NEEDS_ROOM,     /* it is ordinary work */
+    EVB_NEEDS_THREAD,   /* it runs as a trial (group_trial.h) */
+    EVB_NEEDS_ISOLATION /* likewise, and beside no other job of its group */
 };
 
 struct evb_group_takeover { /* group_reclaim.c */

@@ -40,15 +40,16 @@ struct evb_group_entry { /* borrowed from a reply */
     int doubt;    /* of these, perhaps not begun: its member died with others in hand, too */
 };
 
-enum evb_group_back {                           /* how an entry is given back (requeue.lua) */
-                      EVB_BACK_UNBEGUN,         /* does not count as an attempt */
-                      EVB_BACK_FAILED,          /* counts as an attempt */
-                      EVB_BACK_TOO_BIG,         /* left to a member with a higher size limit */
-                      EVB_BACK_INHERITED,       /* an earlier process of this name died with it */
-                      EVB_BACK_FAILED_DELAYED,  /* as FAILED, and it awaits its retry in Redis */
-                      EVB_BACK_UNBEGUN_DELAYED, /* as UNBEGUN, likewise; forgets its crashes */
-                      EVB_BACK_LEFT,  /* as UNBEGUN, but in order unless there are other members */
-                      EVB_BACK_UNREAD /* it waits for the next takeover, as after a lost reply */
+/* How an entry is given back (requeue.lua). */
+enum evb_group_back {
+    EVB_BACK_UNBEGUN,         /* does not count as an attempt */
+    EVB_BACK_FAILED,          /* counts as an attempt */
+    EVB_BACK_TOO_BIG,         /* left to a member with a higher size limit */
+    EVB_BACK_INHERITED,       /* an earlier process of this name died with it */
+    EVB_BACK_FAILED_DELAYED,  /* as FAILED, and it awaits its retry in Redis */
+    EVB_BACK_UNBEGUN_DELAYED, /* as UNBEGUN, likewise; forgets its crashes */
+    EVB_BACK_LEFT,            /* as UNBEGUN, but in order unless there are other members */
+    EVB_BACK_UNREAD           /* it waits for the next takeover, as after a lost reply */
 };
 
 static inline bool evb_back_is_delayed(enum evb_group_back how)

@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "event/seen.h"
 #include "features/replay/replay_state.h"
 #include "local/retrier.h"

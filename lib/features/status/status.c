@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "features/status/status_list.h"
 #include "features/status/status_parse.h"
 #include "features/status/status_report.h"

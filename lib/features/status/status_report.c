@@ -1,6 +1,7 @@
 /* status_report.c - writes the status report of this bus, and lists the subscriptions that have a
  * state for its health report and metrics. */
 #include "features/status/status_report.h"
+#include "base/minmax.h"
 #include "bus/states.h"
 #include "base/alloc.h"
 #include "base/clock.h"

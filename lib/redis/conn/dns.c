@@ -205,7 +205,7 @@ static int lookup_start(struct evb_lookup *lookup)
     pthread_attr_getstacksize(&attributes, &default_bytes);
     pthread_attr_setstacksize(&attributes, default_bytes + STACK_BYTES);
     /* The lock keeps the thread alive until it is detached. If the process exited in between, the
-     * thread sanitizer would report a leak. A thread that starts detached cannot be named safely. */
+     * thread sanitizer would report a leak. One that starts detached cannot be named safely. */
     pthread_mutex_lock(&lookup->lock);
     rc = evb_thread_start(&thread, &attributes, "evbus-resolver", lookup_main, lookup);
     bool is_unloading = evb_pin_is_too_late();

@@ -1,6 +1,6 @@
 /* pacing.c - see pacing.h. */
 #include "redis/history/pacing.h"
-#include "base/list.h"
+#include "base/minmax.h"
 #include <string.h>
 
 enum { LEAST_BYTES = 4 << 10, FIRST_BYTES = 128 << 10 };

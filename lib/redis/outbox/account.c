@@ -3,6 +3,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/minmax.h"
 #include "base/plural.h"
 #include "config/config.h"
 #include "local/flow.h"

@@ -2,6 +2,7 @@
  * sequence. Those that have left the outbox are reported. Loop only. */
 #include "base/clock.h"
 #include "base/drop.h"
+#include "base/minmax.h"
 #include "redis/outbox/outbox.h"
 
 /* A mark lives for at least a day after its last event (stream.c). Half allows for clock skew. */

@@ -4,6 +4,7 @@
  */
 #include "base/clock.h"
 #include "base/map.h"
+#include "base/minmax.h"
 #include "base/rand.h"
 #include "config/config.h"
 #include "fixtures/unit.h"
