@@ -20,6 +20,7 @@ enum { PAIRS = sizeof pairs / sizeof pairs[0] };
 
 static const char *release;
 static struct server *server;
+static const char *takeover = NO_TAKEOVER;
 
 static void start(struct child *member, const char *kind)
 {
@@ -27,10 +28,11 @@ static void start(struct child *member, const char *kind)
     member_start(member, kind);
     if (format)
         tell(member,
-             "open redis.path=%s %s wire.format=%s key.prefix=evbus: channel.prefix=evbus:events:",
-             server->socket, MEMBER_SETTINGS, format + 1);
+             "open redis.path=%s %s %s wire.format=%s key.prefix=evbus: "
+             "channel.prefix=evbus:events:",
+             server->socket, MEMBER_SETTINGS, takeover, format + 1);
     else
-        tell(member, "open redis.path=%s %s", server->socket, MEMBER_SETTINGS);
+        tell(member, "open redis.path=%s %s %s", server->socket, MEMBER_SETTINGS, takeover);
 }
 
 static void setup(struct child members[2], int i)
@@ -145,7 +147,7 @@ START_TEST(durable)
 }
 END_TEST
 
-/* Members of both versions share jobs; one dies with jobs in hand, and the other has them. */
+/* Members of both versions share jobs and dead letters. */
 START_TEST(group)
 {
     struct child m[2];
@@ -156,7 +158,20 @@ START_TEST(group)
     tell(&m[1], "publish job 201 400 0");
     expect_once(&m[0], &m[1], "work", 1, 400);
 
-    tell(&m[0], "unsub work");
+    tell(&m[0], "sub letters ok bad.dead");
+    tell(&m[1], "sub bad fail bad group=failing");
+    tell(&m[0], "publish bad 1 1 0");
+    expect_once(&m[0], NULL, "letters", 1, 1);
+    teardown(m);
+}
+END_TEST
+
+/* A member dies with jobs in flight, and one of the other version gets them. */
+START_TEST(group_takeover)
+{
+    struct child m[2];
+    takeover = QUICK_TAKEOVER;
+    setup(m, _i);
     tell(&m[1], "sub hold later held group=holders");
     tell(&m[0], "publish held 1 20 0");
     expect_once(&m[1], NULL, "hold", 1, 20);
@@ -164,11 +179,6 @@ START_TEST(group)
     tell(&m[0], "sub hold ok held group=holders");
     expect_once(&m[0], NULL, "hold", 1, 20);
     start(&m[1], pairs[_i][1]);
-
-    tell(&m[0], "sub letters ok bad.dead");
-    tell(&m[1], "sub bad fail bad group=failing");
-    tell(&m[0], "publish bad 1 1 0");
-    expect_once(&m[0], NULL, "letters", 1, 1);
     teardown(m);
 }
 END_TEST
@@ -216,20 +226,34 @@ START_TEST(claim)
 }
 END_TEST
 
+START_TEST(standby_gets_nothing)
+{
+    struct child m[2];
+    setup(m, _i);
+    for (int i = 0; i < 2; i++)
+        tell(&m[i], "sub lead ok task.* leader=chief");
+    tell(&m[1], "publish task.a 1 50 0");
+    expect_once(&m[0], NULL, "lead", 1, 50);
+    expect_once(&m[0], &m[1], "lead", 1, 50);
+    teardown(m);
+}
+END_TEST
+
 /* One leads; when it dies, the other goes on where it was, with a higher number. */
 START_TEST(leader)
 {
     struct child m[2];
+    takeover = QUICK_TAKEOVER;
     setup(m, _i);
     for (int round = 0; round < 3; round++) {
         struct child *holder = &m[round % 2], *next = &m[(round + 1) % 2];
         int from = round * 100 + 1;
         if (round == 0)
             tell(holder, "sub lead ok task.* leader=chief");
-        tell(next, "sub lead ok task.* leader=chief");
         tell(next, "publish task.a %d %d 0", from, from + 49);
         long long before = await(holder, NULL, "lead", from, from + 49).fence;
         ck_assert_int_gt(before, 0);
+        tell(next, "sub lead ok task.* leader=chief");
         child_kill(holder);
         tell(next, "publish task.a %d %d 0", from + 50, from + 99);
         ck_assert_int_gt(await(next, NULL, "lead", from + 50, from + 99).fence, before);
@@ -306,9 +330,11 @@ int main(int argc, char **argv)
     add(suite, "outage", outage);
     add(suite, "durable", durable);
     add(suite, "group", group);
+    add(suite, "group_takeover", group_takeover);
     if (strcmp(release, "first") != 0) /* it has no such groups */
         add(suite, "pattern_group", pattern_group);
     add(suite, "claim", claim);
+    add(suite, "standby", standby_gets_nothing);
     add(suite, "leader", leader);
     add(suite, "request", request);
     add(suite, "batch", batch);

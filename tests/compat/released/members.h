@@ -10,8 +10,11 @@
 enum { FAST_MS = 20000 };
 
 #define MEMBER_SETTINGS                                                                            \
-    "bus.name=member redis.ping.interval=500ms lease.ttl=1s group.reclaim=1s "                     \
+    "bus.name=member redis.ping.interval=500ms "                                                   \
     "group.retry.delay=10ms group.retries=2"
+/* For tests that kill a member. After a pause of the host, a live member can be taken for dead. */
+#define QUICK_TAKEOVER "lease.ttl=1s group.reclaim=1s"
+#define NO_TAKEOVER    "lease.ttl=10m group.reclaim=10m"
 
 struct marks {
     int came[2048], least, most; /* how often each number came, to both together */

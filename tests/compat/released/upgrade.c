@@ -40,8 +40,9 @@ static void read_journal(void)
     memset(outcomes, 0, sizeof outcomes);
     while (fscanf(file, "%15s %d %d %c", type, &number, &key, &result) == 4) {
         struct outcome *outcome = &outcomes[strcmp(type, EXACT_TYPE) ? ORDERED : EXACT];
-        if (outcome->result[number] != HANDLED)
-            outcome->result[number] = result;
+        if (outcome->result[number] == HANDLED)
+            continue; /* a duplicate, from a member that was taken for dead */
+        outcome->result[number] = result;
         if (outcome != &outcomes[ORDERED])
             continue;
         if (number < newest[key])
@@ -87,7 +88,7 @@ static void start(struct child *process, const char *kind)
 {
     member_start(process, kind);
     tell(process, "open %s redis.path=%s %s reconnect.backoff.max=100ms", journal, server->socket,
-         MEMBER_SETTINGS);
+         MEMBER_SETTINGS " " QUICK_TAKEOVER);
 }
 
 static void publish(int first, int end, const char *fate)
