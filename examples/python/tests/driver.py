@@ -23,6 +23,8 @@ T = TypeVar("T")
 
 use_async = sys.argv[1] == "async"
 output = threading.Lock()
+# With PYTHONUNBUFFERED, sys.stdout writes only part of a long line if the process is stopped.
+stdout = open(sys.stdout.fileno(), "wb", closefd=False)
 gates: defaultdict[str, "Future[None]"] = defaultdict(Future)
 gates_lock = threading.Lock()
 subscriptions: dict[str, evbus.Subscription] = {}
@@ -34,8 +36,8 @@ bus: evbus.Bus
 
 def say(*fields: object) -> None:
     with output:
-        sys.stdout.buffer.write("\t".join(map(str, fields)).encode() + b"\n")
-        sys.stdout.buffer.flush()
+        stdout.write("\t".join(map(str, fields)).encode() + b"\n")
+        stdout.flush()
 
 
 def pairs(fields: "tuple[str, ...] | list[str]") -> dict[str, Any]:
