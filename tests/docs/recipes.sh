@@ -97,7 +97,7 @@ impatient="s/\\(evbus_sub_wait\\|evbus_wait_connected\\)(\\([a-z]*\\), [0-9]*)/\
 line_buffered='/^int main/,/^{/ s/^{$/{ setvbuf(stdout, NULL, _IOLBF, 0);/'
 
 start_early() { # start_early NAME COMMAND...
-    EVBUS_LOG_STDERR=yes EVBUS_RECONNECT_BACKOFF_MAX=200ms EVBUS_GROUP_RETRY_DELAY=10ms \
+    EVBUS_LOG_STDERR=yes EVBUS_RECONNECT_BACKOFF_MAX=200ms EVBUS_GROUP_RETRY_DELAY=10ms EVBUS_OUTBOX_AGE=1h \
         "${@:2}" <>"$work/input" >"$work/$1.out" 2>&1 &
     early_pids[$1]=$!
 }

@@ -684,7 +684,8 @@ START_TEST(events_are_copied_before_they_expire)
     store_aged(YOUNG, 30 * scale);
     join_with("deliver=workers size=1", wait_while_held, &is_held);
     await_uncopied(YOUNG);
-    for (struct wait wait = watch_for(200); wait_more(&wait);)
+    /* An ordered group also copies the young events once its keys have been blocked for a second. */
+    for (struct wait wait = watch_for(200); !kind->is_ordered && wait_more(&wait);)
         ck_assert_int_gt(uncopied(), 0);
     is_held = 0;
     end();

@@ -26,6 +26,16 @@ static void begin(const char *local_events)
     expect_connected(asker, SOON);
 }
 
+/* For entries with old positions, which the heartbeat of any other role would expire. */
+static void begin_observing(const char *local_events)
+{
+    server = server_start(NULL);
+    writer = server_bus(server, "bus.role", "observer", "history.local.events", local_events, NULL);
+    asker = server_bus(server, "bus.role", "observer", NULL);
+    expect_connected(writer, SOON);
+    expect_connected(asker, SOON);
+}
+
 static void end(void)
 {
     bus_end(writer);
@@ -211,7 +221,9 @@ static void *ask_on(void *bus)
     intptr_t asked = 0;
     while (evbus_history_async(bus, "limit=1000", on_list, NULL) == 0) {
         asked++;
-        nap_us(200);
+        do
+            nap_us(200);
+        while (asked - atomic_load(&got.answers) >= 32); /* or a slow server is never done */
     }
     return (void *)asked;
 }
@@ -333,7 +345,7 @@ static void store(int n, const char *id, const char *correlation, int second, in
 
 START_TEST(pages_by_position_ignore_timestamps)
 {
-    begin("10");
+    begin_observing("10");
     for (int n = 1; n <= 9; n++)
         store(n, "x", "c", 50 - n, 0);
     expect_numbers(asker, "", 9, 1, -1);
@@ -349,7 +361,7 @@ END_TEST
 
 START_TEST(search_ends_where_its_id_was_generated)
 {
-    begin("0");
+    begin_observing("0");
     for (int n = 1; n < 20; n++)
         store(n, "other", "other", n, 400000);
     store(20, ID_OF_SECOND_20, ID_OF_SECOND_20, 20, 0);
