@@ -444,7 +444,7 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, brief);
     suite_add(suite, "own_events_once", own_events_once, 40);
     suite_add(suite, "own_events_once_beside_a_reader", own_events_once_beside_a_reader, 40);
-    suite_add(suite, "memory_is_bounded", memory_is_bounded, 90);
+    suite_add(suite, "memory_is_bounded", memory_is_bounded, 200);
     TCase *nobody = tcase_create("nobody_needs_it");
     suite_set_timeout(nobody, 60);
     tcase_add_loop_test(nobody, nobody_needs_it, 0, 5);

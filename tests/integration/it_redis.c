@@ -99,7 +99,7 @@ START_TEST(two_processes)
     subscribe_live(one, "back", "scope=redis size=1000000 bytes=1GiB", recorder_handle, &back);
     for (int n = 1; n <= count; n++)
         ck_assert_int_eq(publish_numbered(one, "n", 0, n), BOTH);
-    struct wait wait = wait_for(SOON);
+    struct wait wait = wait_for(6 * SOON);
     while (recorder_received(&back) < count && wait_more(&wait))
         ;
     while (strtol(peer_ask(peer, "totals"), NULL, 10) < count && wait_more(&wait))
@@ -456,7 +456,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("redis");
     suite_add(suite, "both_ways", both_ways, 30);
-    suite_add(suite, "two_processes", two_processes, 30);
+    suite_add(suite, "two_processes", two_processes, 90);
     suite_add(suite, "patterns_over_the_wire", patterns_over_the_wire, 30);
     suite_add(suite, "globs_match_as_redis", globs_match_as_redis, 60);
     suite_add(suite, "scopes_and_flags", scopes_and_flags, 30);

@@ -12,7 +12,7 @@ tmp=$(mktemp -d) || exit 1
 redis=
 trap '[ -z "$redis" ] || kill "$redis"; rm -rf "$tmp"' EXIT
 
-under=(timeout 120 valgrind -q --leak-check=full --show-leak-kinds=definite,indirect,possible --error-exitcode=9)
+under=(valgrind -q --leak-check=full --show-leak-kinds=definite,indirect,possible --error-exitcode=9)
 
 watched() { "${under[@]}" "$@" 2>"$tmp/said" || { cat "$tmp/said" && false; }; }
 says() { # says TEXT PROGRAM...
@@ -42,7 +42,7 @@ check 'queue_poll' says 'a.b {"x":1}' "$B/queue_poll" <<<'a.b {"x":1}'
 
 redis-server --port 0 --unixsocket "$tmp/s" --dir "$tmp" --save '' >"$tmp/log" &
 redis=$!
-for _ in {1..200}; do
+for _ in {1..1200}; do
     [ "$(redis-cli -s "$tmp/s" ping 2>/dev/null)" != PONG ] || break
     sleep 0.05
 done

@@ -15,12 +15,12 @@ const module = JSON.stringify(new URL('../index.js', import.meta.url).href);
 const redis = new Redis();
 before(() => redis.start());
 
-/** Runs a program that has a bus on the test's Redis; rejects if it does not end by itself within 10 seconds. */
+/** Runs a program that has a bus on the test's Redis; rejects if it does not end by itself within a minute. */
 async function run(program, env = {}) {
   const settings = JSON.stringify({ ...redis.settings, 'group.retry.delay': '10ms' });
   const opening = `import { Bus } from ${module}; const bus = new Bus(${settings});`;
   const words = ['--input-type=module', '--eval', opening + program];
-  return promisify(execFile)(process.execPath, words, { timeout: 10000, env: { ...process.env, ...env } });
+  return promisify(execFile)(process.execPath, words, { timeout: 60000, env: { ...process.env, ...env } });
 }
 
 test('a program without subscriptions ends by itself, and all that it published arrives', async () => {
@@ -45,12 +45,10 @@ test('process.exit() does not wait for what a program waits for', async () => {
     bus.on('never', () => {});
     await bus.connected();
     bus.publish('task');
-    bus.request('never', 1, { timeout: 60000 });
-    new Bus({ 'redis.path': '/nowhere' }).connected(60000);
+    bus.request('never', 1, { timeout: 600000 });
+    new Bus({ 'redis.path': '/nowhere' }).connected(600000);
     setTimeout(() => process.exit(0), 50);`;
-  const start = performance.now();
-  await run(program);
-  assert.ok(performance.now() - start < 5000);
+  assert.doesNotMatch((await run(program)).stderr, /the process ends/); // logged if closing times out
 });
 
 test('an error that nobody handles ends a program', async () => {

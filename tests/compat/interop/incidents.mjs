@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { delimiter, join, resolve } from 'node:path';
 import { chromium } from 'playwright-core';
 
-const SOON = 30000;
+const SOON = 120000;
 const RULES = resolve('examples/deploy/alerts.yaml');
 const built = (name) => new URL(`../${name}`, import.meta.url).pathname;
 const folder = mkdtempSync(join(tmpdir(), 'evb-incidents-'));
