@@ -57,7 +57,8 @@ understood_with_musl() {
 # Where its packages are.
 eslint() {
     make -s B="$B" "$B"/beside/{peer.mjs,dashboard.mjs,incidents.mjs,dashboard.ok,eslint.config.mjs} &&
-        (cd "$B/beside" && node_modules/.bin/eslint peer.mjs dashboard.mjs incidents.mjs dashboard)
+        cp tests/bench/traffic_node.mjs "$B/beside/" &&
+        (cd "$B/beside" && node_modules/.bin/eslint peer.mjs dashboard.mjs incidents.mjs traffic_node.mjs dashboard)
 }
 
 # One at a time, for several have the same name. Debian's redis-py has no type information.
