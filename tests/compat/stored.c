@@ -28,7 +28,7 @@ static const char *first_kind, *second_kind; /* the first stores, the second con
 static void start(struct child *member, const char *kind, const char *settings)
 {
     member_start(member, kind);
-    tell(member, "open %s %s %s", address, MEMBER_SETTINGS, settings);
+    tell(member, "open %s %s %s", address, MEMBER_SETTINGS " " QUICK_TAKEOVER, settings);
 }
 
 static void setup(int direction, bool clustered)
@@ -553,7 +553,8 @@ START_TEST(outbox_file_delays)
     server = clock_server_start(2 * HOUR_MS / 1000);
     member_start(&writer, directions[_i][0]);
     tell(&writer, "offline");
-    tell(&writer, "open redis.path=%s/absent %s %s", suite_folder(), MEMBER_SETTINGS, settings);
+    tell(&writer, "open redis.path=%s/absent %s %s", suite_folder(),
+         MEMBER_SETTINGS " " QUICK_TAKEOVER, settings);
     tell(&writer, "schedule remind 1 %d", HOUR_MS);
     tell(&writer, "schedule remind 2 1");
     child_kill(&writer);
