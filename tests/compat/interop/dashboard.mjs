@@ -499,7 +499,8 @@ async function cancelsAndRemoves() {
 
 // The job fails twice. Each wait lasts an hour unless the operator ends it.
 async function followsAJobById() {
-    const row = (pattern) => shows('#jobs-list tr', pattern);
+    // A job that moves during a search is listed twice until the next one.
+    const row = (pattern) => shows('#jobs-list tbody tr:only-child', pattern);
     const startWorker = (action) => startService('reports', action, 'report.build', 'group=reports retries=1');
     process.env.EVBUS_GROUP_RETRY_DELAY = '1h';
     await startWorker('error');
@@ -918,6 +919,7 @@ try {
     }
 } catch (error) {
     console.log(`FAILED: ${steps[passed].name}: ${error.message}`, ...new Set(complaints));
+    console.log('The page shows:', await page?.innerText('main', { timeout: 5000 }).catch(String));
 }
 await browser?.close();
 console.log(`${passed} passed, ${passed < steps.length ? 1 : 0} failed`);
