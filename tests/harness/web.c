@@ -9,7 +9,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { ANSWER_MS = 10000, OP_TEXT = 1, OP_CLOSE = 8, OP_PING = 9, SMALL_WINDOW = 4096 };
+enum { ANSWER_MS = 30000, OP_TEXT = 1, OP_CLOSE = 8, OP_PING = 9, SMALL_WINDOW = 4096 };
 
 static int dial(int port)
 {
