@@ -6,6 +6,6 @@ set -u
 
 stage check-compat ONLY "$@" check-compat
 stage check-packages - "$@" check-packages
-stage check-servers - "$@" check-servers
+stage check-servers SERVERS "$@" check-servers
 stage check-matrix-triples - "$@" check-matrix-triples
 stages_summary

@@ -26,7 +26,7 @@ try() { # try NAME RELEASE PACKAGE TEST...
         return 1
     fi
     version=$("$folder/bin/redis-server" --version | sed -E 's/.* v=([^ ]+).*/\1/')
-    PATH=$(realpath "$folder/bin"):$PATH tests/run.sh "${@:4}" >"$log" 2>&1
+    EVB_TEST_FAILURES='' PATH=$(realpath "$folder/bin"):$PATH tests/run.sh "${@:4}" >"$log" 2>&1
     printf '%-12s %-8s %s\n' "$1" "$version" "$(tail -n 1 "$log")"
     awk -v server="$1" -f tests/variants/servers/failures.awk tests/variants/servers/lacks.txt "$log"
 }
@@ -42,6 +42,8 @@ bad=0
 while read -r name release package only; do
     [[ -n $name && " ${SERVERS:-$name} " == *" $name "* ]] || continue
     # shellcheck disable=SC2086
-    try "$name" "$release" "$package" ${only:-"$@"} </dev/null || bad=1
+    try "$name" "$release" "$package" ${only:-"$@"} </dev/null && continue
+    echo "$name" >>"${EVB_TEST_FAILURES:-/dev/null}"
+    bad=1
 done <<<"$servers"
 exit "$bad"

@@ -21,9 +21,11 @@ function add(check, words,    i) {
     others = others "    ! " check ": " substr(words, 1, 160) "\n"
 }
 /^== [^ :]+$/ { program = $2 }
+/^== [^ ]+: exit status / && !(program in explained) { add(program, "exit status " $5 ", without a failed check") }
 /^== [^ ]+: stopped after / { add(substr($2, 1, length($2) - 1) "/", "stopped after " $5 " s") }
 match($0, /^[^ ]+:[0-9]+:[FES]:[^:]*:[^:]+:[0-9]+: /) {
     words = substr($0, RLENGTH + 1)
+    explained[program]
     split($0, part, ":")
     add(program "/" part[5] ":" part[6], words)
 }
