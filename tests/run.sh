@@ -11,7 +11,7 @@
 # EVB_TEST_TIMEOUT  seconds that a program may take (300)
 # EVB_TEST_JOBS     programs that run at a time (six for each CPU, because most of them mostly wait; at most 32)
 # EVB_TEST_EMULATOR runs programs that were built for another processor, for example qemu-aarch64
-# EVB_TEST_FAILURES a file to which the names of failed programs are appended
+# EVB_TEST_FAILURES a file that gets the name of each failed program and, indented, an excerpt of its output
 set -u
 
 B=${B:-build}
@@ -22,6 +22,7 @@ logs=$(mktemp -d) || exit 1
 trap 'rm -rf "$logs"' EXIT
 failure_list=${EVB_TEST_FAILURES:-/dev/null}
 unset EVB_TEST_FAILURES # some programs run this script themselves
+failure_line='^[^ ]+:[0-9]+:[FES]:|^FAIL'
 passed=0
 failed=0
 skipped=0
@@ -83,6 +84,10 @@ show_output() { # show_output INDEX
     awk 1 "$logs/$1" # ends an unfinished last line
 }
 
+excerpt() { # excerpt INDEX: the first failures with the lines after them, or else the end of the output
+    { grep -aE -A 8 "$failure_line" "$logs/$1" || tail -n 5 "$logs/$1"; } | cut -c 1-200 | sed -n "1,12 s|^|  ${names[$1]}: |p"
+}
+
 judge() { # judge INDEX, of a run that is over
     local name=${names[$1]} log=$logs/$1 verdict=ok status took passes failures skips counts
     read -r status took <"$log.end"
@@ -138,13 +143,13 @@ failed_names=''
 for index in "${bad[@]}"; do
     show_output "$index"
     failed_names+=" ${names[index]}"
-    echo "${names[index]}" >>"$failure_list"
+    { echo "${names[index]}" && excerpt "$index"; } >>"$failure_list"
 done
 for index in "${!names[@]}"; do
     sed -n "s|^SKIPPED: |skipped: ${names[index]}: |p" "$logs/$index"
 done
 for index in "${bad[@]}"; do
-    grep -aE '^[^ ]+:[0-9]+:[FES]:|^FAIL' "$logs/$index" | head -n 5 | cut -c 1-300 | sed "s|^|${names[index]}: |"
+    grep -aE "$failure_line" "$logs/$index" | head -n 5 | cut -c 1-300 | sed "s|^|${names[index]}: |"
 done
 [ -z "$failed_names" ] || echo "failed:$failed_names"
 echo "$passed passed, $failed failed, $skipped skipped"

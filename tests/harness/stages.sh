@@ -12,9 +12,10 @@ stage() {
     if [ "$status" != 0 ]; then
         line+=': FAILED'
         if [ "$2" != - ] && [ -s "$list" ]; then
-            rerun+=("$2=$(sort -u "$list" | paste -sd ' ')")
+            rerun+=("$2=$(grep -av '^ ' "$list" | sort -u | paste -sd ' ')")
         fi
-        failures+="FAILED: $1"$'\n'"  rerun:$(printf ' %q' "${rerun[@]}")"$'\n'
+        failures+=$(echo "FAILED: $1" && sed -n '/^ /p' "$list")$'\n'
+        failures+="  rerun:$(printf ' %q' "${rerun[@]}")"$'\n'
     fi
     rm -f "$list"
     echo "$line"

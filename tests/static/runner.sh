@@ -147,16 +147,28 @@ check 'a terminated run waits for its programs, and prints nothing' terminates
 program stages 'set -eu' '. tests/harness/stages.sh' 'stage first ONLY tests/run.sh passes fails crashes' \
     'stage second - false' 'stage third - true' stages_summary
 lists_failures() {
-    ! B=$work "$work/stages" >"$work/output" && diff - <(tail -n 6 "$work/output" | sed -E 's/^ *[0-9]+ s +//')
+    ! B=$work EVB_TEST_JOBS=1 "$work/stages" >"$work/output" && diff - <(tail -n 11 "$work/output" | sed -E 's/^ *[0-9]+ s +//')
 }
-check 'stages continue after a failure, and end with the commands to rerun' lists_failures <<'END'
+check 'stages continue after a failure, and end with the failures and the commands to rerun' lists_failures <<'END'
 third
 total
 FAILED: first
+  fails: a.c:1:F:a:b:0: wrong
+  fails: 50%: Checks: 4, Failures: 1, Errors: 1
+  fails: == fails: exit status 1
+  crashes: 1 passed, 0 failed
+  crashes: == crashes: exit status 3
   rerun: tests/run.sh passes fails crashes ONLY=crashes\ fails
 FAILED: second
   rerun: false
 END
+
+judges_server() { # judges_server STATUS PROGRAM: as check-servers does, for a server that is known to fail `fails`
+    B=$work tests/run.sh "$2" | awk -v server=old -f tests/variants/servers/failures.awk <(echo 'old fails/b a reason') -
+    [ $? = "$1" ]
+}
+check 'a known lack of a server is excused' judges_server 0 fails
+check 'a program that crashes with a server is not' judges_server 1 crashes
 
 cpus() { # cpus EXPECTED SHOWN CGROUP [FILE CONTENT]...: nproc(1) takes its result from OMP_NUM_THREADS
     local root expected=$1 shown=$2 found
