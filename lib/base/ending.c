@@ -135,6 +135,7 @@ void evb_ending_begin_lookup(void)
 
 void evb_ending_end_lookup(void)
 {
+    evb_platform_close_resolver();
     replace_lookup(evb_platform_thread_id(), 0);
 }
 

@@ -11,6 +11,9 @@
 #if EVB_LINUX
 #include <sys/syscall.h>
 #endif
+#ifdef __GLIBC__
+#include <resolv.h>
+#endif
 #ifndef __linux__
 #include <sys/sysctl.h>
 #endif
@@ -252,6 +255,17 @@ bool evb_platform_thread_is_running(int id)
 }
 
 #endif
+
+void evb_platform_close_resolver(void)
+{
+#ifdef __GLIBC__
+    if (_res.nscount == 0) /* never initialized: closing it would close descriptor 0 */
+        return;
+    res_nclose(&_res);
+    _res.nscount = 0;
+    _res.options = 0;
+#endif
+}
 
 static struct timespec to_timespec(int64_t ms)
 {

@@ -12,6 +12,7 @@
 #include <netdb.h>
 #include <openssl/crypto.h>
 #include <pthread.h>
+#include <resolv.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -177,7 +178,9 @@ END_TEST
 /* ---- inside the resolver ---- */
 
 static pthread_mutex_t resolver_lock = PTHREAD_MUTEX_INITIALIZER;
-static atomic_int resolving;
+static atomic_int resolving, lookups_ended, name_servers_left;
+static pthread_key_t lookup_key;
+static bool has_lookup_key;
 
 /* Like the system's, it computes under a lock. For slow.test, it then waits for ever. */
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints,
@@ -193,6 +196,8 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     if (is_slow)
         for (;;)
             pause();
+    if (has_lookup_key && name && !strcmp(name, "localhost"))
+        pthread_setspecific(lookup_key, &lookup_key);
     *(void **)&real = dlsym(RTLD_NEXT, "getaddrinfo");
     return real(name, service, hints, found);
 }
@@ -210,6 +215,27 @@ START_TEST(fork_waits_for_the_resolver_but_not_for_its_answer)
     expect_child();
     bus_end(bus);
     tear_down(1);
+}
+END_TEST
+
+static void on_end_of_lookup_thread(void *unused)
+{
+    (void)unused;
+    atomic_fetch_add(&name_servers_left, _res.nscount);
+    atomic_fetch_add(&lookups_ended, 1);
+}
+
+/* glibc would free it under the resolver's lock, when fork() no longer waits for the thread. */
+START_TEST(lookup_thread_ends_without_resolver_state)
+{
+    ck_assert_int_eq(pthread_key_create(&lookup_key, on_end_of_lookup_thread), 0);
+    has_lookup_key = true;
+    set_up();
+    evbus *bus = bus_with("redis.url", server->named_url, NULL);
+    ck_assert(until_count(&lookups_ended, 1, SOON));
+    ck_assert_int_eq(atomic_load(&name_servers_left), 0);
+    bus_end(bus);
+    tear_down(0);
 }
 END_TEST
 
@@ -285,6 +311,7 @@ int main(int argc, char **argv)
     suite_add(suite, "returns", child_returns_from_the_handler, 60);
     suite_add(suite, "handshake", fork_waits_for_openssl_but_not_for_the_server, 60);
     suite_add(suite, "lookup", fork_waits_for_the_resolver_but_not_for_its_answer, 60);
+    suite_add(suite, "lookup_end", lookup_thread_ends_without_resolver_state, 60);
     suite_add(suite, "log", log_function_forks_and_blocks, 60);
     suite_add(suite, "file", fork_does_not_wait_for_a_file, 60);
     return suite_run(suite, argc, argv);
