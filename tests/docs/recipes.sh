@@ -66,8 +66,9 @@ declare -A early_pids
 declare -A headings=([worker]='A worker' [responder]=Load-balanced [loop]='A foreign' [prefork]='A prefork'
     [letters]='A dead-letter' [relay]='A transactional' [schedule]=Recurring [stock]='The responder' [rate]='A rate'
     [slots]='A concurrency' [debounce]=Debouncing [expiry]=Expiring [priorities]=Priorities [batches]='Handling jobs')
-# The scheduled event must not fall due, and hundreds of calls must not take a minute.
-declare -A edits=([debounce]='s/60000/&00/' [rate]='s/SLOT_MS 100/SLOT_MS 10/')
+# The scheduled event must not fall due, and hundreds of calls or commits must not take a minute.
+declare -A edits=([debounce]='s/60000/&00/' [rate]='s/SLOT_MS 100/SLOT_MS 10/'
+    [relay]='s/sqlite3_busy_timeout.*/& sqlite3_exec(db, "PRAGMA synchronous=OFF", 0, 0, 0);/')
 # After printing, a job lasts while the file "hold" exists, and 100 ms longer if "slow" does. With the variable JOB_MS,
 # it takes that long and then repeats its line after "end".
 cat >"$work/pace.h" <<END

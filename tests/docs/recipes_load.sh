@@ -219,7 +219,9 @@ loses_nothing_while_redis_is_down_for_a_week() {
     local server status=0
     rm -rf "$work/outage"
     mkdir "$work/outage" && start_persistent_redis && run_outage || status=1
-    spawned+=("$server")
+    kill "${spawned[@]}" # before Redis, which they need for closing
+    all_succeed "${spawned[@]}" || status=1
+    spawned=("$server")
     return $status
 }
 
