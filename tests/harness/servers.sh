@@ -19,8 +19,6 @@ lengthen_timeouts() { # lengthen_timeouts FILE.c: simulated time stays as it is
     sed -i -E '/_advance\(|run_for\(/! s/, (1000|5000|10000)([,)])/, 40000\2/; s/"timeout=5s"/"timeout=40s"/' "$1"
 }
 
-free_ports() { # free_ports COUNT: of 127.0.0.1, on one line
-    python3 -c 'import socket, sys
-held = [socket.create_server(("127.0.0.1", 0)) for _ in range(int(sys.argv[1]))]
-print(*(one.getsockname()[1] for one in held))' "$1"
-}
+harness_folder=$(realpath "${BASH_SOURCE[0]%/*}")
+
+free_ports() { "$harness_folder/free_ports.py" "$1" $$; } # free_ports COUNT: of 127.0.0.1, on one line

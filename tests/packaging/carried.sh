@@ -5,6 +5,7 @@
 set -uo pipefail
 B=$(realpath "${B:-build}")
 . tests/harness/check.sh
+. tests/harness/servers.sh
 . tests/packaging/chroot.sh
 unset "${!EVBUS_@}" "${!REDIS_@}" LD_LIBRARY_PATH PYTHONPATH MAKEFLAGS MFLAGS MAKELEVEL MAKEOVERRIDES
 export PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PYTHONDONTWRITEBYTECODE=1
@@ -83,7 +84,7 @@ reach_redis_with_tls() {
 }
 
 start_redis() {
-    port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
+    port=$(free_ports 1)
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test \
         -addext subjectAltName=IP:127.0.0.1 -keyout "$work/tls.key" -out "$work/tls.crt" 2>/dev/null
     redis-server --bind 127.0.0.1 --port 0 --tls-port "$port" --tls-cert-file "$work/tls.crt" --tls-key-file "$work/tls.key" \

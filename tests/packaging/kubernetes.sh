@@ -8,6 +8,7 @@ file=examples/deploy/kubernetes.yaml
 work=$(mktemp -d) || exit 1
 trap 'exec 2>/dev/null; kill -9 $(jobs -p); wait; rm -rf "$work"' EXIT
 . tests/harness/check.sh
+. tests/harness/servers.sh
 
 PATH=$B/kubernetes-server/bin:$PATH
 
@@ -20,9 +21,7 @@ bring() {
 
 start() {
     local token api client peer
-    read -r api client peer < <(python3 -c 'import socket
-held = [socket.create_server(("127.0.0.1", 0)) for _ in range(3)]
-print(*(one.getsockname()[1] for one in held))')
+    read -r api client peer < <(free_ports 3)
     token=$(openssl rand -hex 16)
     echo "$token,tester,tester,system:masters" >"$work/tokens"
     openssl genrsa -out "$work/key" 2048 2>/dev/null

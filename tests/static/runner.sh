@@ -170,6 +170,9 @@ judges_server() { # judges_server STATUS PROGRAM: as check-servers does, for a s
 check 'a known lack of a server is excused' judges_server 0 fails
 check 'a program that crashes with a server is not' judges_server 1 crashes
 
+# With 1,000 of 12,000 ports, some would repeat by chance.
+check 'no port is given out twice' diff <(echo 1000) <({ free_ports 500 && free_ports 500; } | tr ' ' '\n' | sort -u | wc -l)
+
 cpus() { # cpus EXPECTED SHOWN CGROUP [FILE CONTENT]...: nproc(1) takes its result from OMP_NUM_THREADS
     local root expected=$1 shown=$2 found
     root=$(mktemp -d -p "$work") && mkdir -p "$root/proc/self" && echo "$3" >"$root/proc/self/cgroup" || return

@@ -4,7 +4,7 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer as createHttpServer, request as forward } from 'node:http';
-import { connect, createServer } from 'node:net';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import axe from 'axe-core';
@@ -22,12 +22,7 @@ let redis, gateway, browser, page;
 
 // ---- servers ----
 
-const freePort = () => new Promise((resolve) => {
-    const server = createServer().listen(0, '127.0.0.1', () => {
-        const { port } = server.address();
-        server.close(() => resolve(port));
-    });
-});
+const freePort = () => Number(execFileSync('tests/harness/free_ports.py', ['1', String(process.pid)]));
 
 function start(program, ...words) {
     const child = spawn(program, words, { stdio: ['ignore', 'ignore', 'pipe'] });
@@ -581,7 +576,7 @@ async function searchesBeyondTheList() {
 
 async function limitsTokens() {
     const file = join(folder, 'limited');
-    const other = await freePort();
+    const other = freePort();
     const as = (name, path, body) => call(other, `fleet/${path}`, body, { Authorization: `Bearer ${name}-${TOKEN}` });
     writeFileSync(file, `user-${TOKEN} publish,read,history\nadmin-${TOKEN} admin\nmail-${TOKEN} admin,history mail.>\n`);
     const [guarded] = await Promise.all([startGateway(other, '--tokens', file),
@@ -655,7 +650,7 @@ async function curesFindings() {
 }
 
 async function answersBeforeItStops() {
-    const other = await freePort();
+    const other = freePort();
     const stopping = await startGateway(other);
     await until('Redis is connected', async () => (await call(other, 'fleet/groups'))[0] === 200);
     const requests = async () =>
@@ -675,7 +670,7 @@ async function answersBeforeItStops() {
 async function sharesQueries() {
     const cli = (...words) => execFileSync('redis-cli', ['-p', String(redisPort), ...words]).toString();
     const scans = () => Number(/cmdstat_scan:calls=(\d+)/.exec(cli('info', 'commandstats'))[1]);
-    const other = await freePort();
+    const other = freePort();
     await page.context().close();
     const unused = await startGateway(other);
     const before = scans();
@@ -725,7 +720,7 @@ async function comesBackByItself() {
 }
 
 async function tellsWhatIsLost() {
-    const other = await freePort();
+    const other = freePort();
     const small = await startGateway(other, '--set', 'outbox.events=2');
     await open(other);
     await shows('#verdict.good', 'Healthy');
@@ -752,7 +747,7 @@ async function tellsWhatIsLost() {
 
 async function asksForAToken() {
     const file = join(folder, 'tokens');
-    const other = await freePort();
+    const other = freePort();
     writeFileSync(file, `${TOKEN} publish,read,history,admin\n`);
     await startGateway(other, '--tokens', file);
     await open(other);
@@ -819,7 +814,7 @@ async function startNginx(front, back) {
 // The browser has no event yet when it is disconnected, and the history of this step's own Redis is empty. The browser
 // then finds the gateway full, draining and down.
 async function eventSourceResumes() {
-    const [front, back, store] = await Promise.all([freePort(), freePort(), freePort()]);
+    const [front, back, store] = [freePort(), freePort(), freePort()];
     const server = startRedis(store);
     const own = ['--url', `redis://127.0.0.1:${store}`];
     const send = (number) => publish('shop', `n.${number}`, number, ...own);
@@ -893,8 +888,8 @@ process.on('SIGTERM', () => {
     process.exit(1);
 });
 
-const port = await freePort();
-const redisPort = await freePort();
+const port = freePort();
+const redisPort = freePort();
 const redisUrl = `redis://127.0.0.1:${redisPort}`;
 // Some steps suspend Redis or a service. No timeout may end that, however long the machine pauses.
 Object.assign(process.env, { EVBUS_REDIS_URL: redisUrl, EVBUS_REDIS_PING_TIMEOUT: '60s', EVBUS_REDIS_CONNECT_TIMEOUT: '60s',

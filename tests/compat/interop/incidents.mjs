@@ -5,7 +5,6 @@
 // EVB_TEST_CHROMIUM: the browser, if it is not in PATH.
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { delimiter, join, resolve } from 'node:path';
 import { chromium } from 'playwright-core';
@@ -113,17 +112,7 @@ async function flush(incident) {
 
 // ---- processes ----
 
-const ports = new Set(); // a service binds its port only after others have been given theirs
-
-const freePort = () => new Promise((done) => {
-    const server = createServer().listen(0, '127.0.0.1', () => {
-        const { port } = server.address();
-        server.close(() => {
-            done(ports.has(port) ? freePort() : port);
-            ports.add(port);
-        });
-    });
-});
+const freePort = () => Number(execFileSync('tests/harness/free_ports.py', ['1', String(process.pid)]));
 
 function start(program, words, settings = {}) {
     const variables = Object.entries(settings).map(([name, value]) => [`EVBUS_${name}`, value]);
@@ -156,7 +145,7 @@ const tool = (...words) => run(built('evbus'), ...words, '-W', '30s');
 
 async function startService(incident) {
     const { name, action, options, settings } = incident;
-    const port = await freePort();
+    const port = freePort();
     redis('acl', 'setuser', name, 'on', '>secret', '~*', '&*', '+@all');
     const child = start(built('beside/service'), [action, name, options], { BUS_NAME: name, REDIS_USERNAME: name,
         REDIS_PASSWORD: 'secret', HTTP_LISTEN: `127.0.0.1:${port}`, REDIS_PING_INTERVAL: '200ms', ...settings });
@@ -306,7 +295,7 @@ function expectAlerts(incidents) {
 async function startFleet() {
     start('redis-server', ['--port', '0', '--unixsocket', socket, '--dir', folder, '--save', '']);
     await until('Redis listens', true, () => existsSync(socket));
-    const port = await freePort();
+    const port = freePort();
     gateway = Object.assign(start(built('evbus-gateway'), ['--listen', `127.0.0.1:${port}`]), { port });
     await until('the gateway listens', true, () => gateway.log.includes('listening on'));
 }

@@ -4,14 +4,12 @@ import json
 import os
 import re
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 import unittest
 import urllib.request
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, Callable, List, Optional, TypeVar
 
@@ -33,10 +31,8 @@ def eventually(what: Callable[[], str], probe: Callable[[], Optional[T]]) -> T:
 
 
 def free_ports(count: int) -> List[int]:
-    with ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        ports = [listener.getsockname()[1] for listener in listeners]
-    return ports
+    command = ["tests/harness/free_ports.py", str(count), str(os.getpid())]
+    return [int(port) for port in subprocess.check_output(command).split()]
 
 
 def ask_node(port: int, *words: object) -> str:
