@@ -100,6 +100,10 @@ START_TEST(bench_ends_when_redis_is_full)
         "evbus bench -W 200ms", "evbus bench -W 200ms --events 1", "evbus bench -W 200ms --rate 1",
         "evbus bench -W 200ms -X outbox.events=10"};
     ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory 1"), 0);
+    if (server_command(server, "SUBSCRIBE probe") < 0) { /* as in Redis 8.8 */
+        expect_end(shell(commands[0]), 1, "raise maxmemory");
+        return;
+    }
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++)
         expect_end(shell(commands[i]), 27, "events were received, and none for 0.2 s");
 }
