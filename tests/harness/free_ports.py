@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """free_ports.py COUNT PID: prints unused ports of 127.0.0.1, and keeps other tests from them until that process ends.
 
-A port that the kernel chooses can go to any other connection before the server listens on it. These ports are below the
-kernel's range. The range and the locks are those of server_free_port() in server.c.
+A port that the kernel chooses can go to any other connection before the server listens on it. These ports are below
+the kernel's range. The range and the locks are those of server_free_port() in server.c.
 """
 import os
 import random
