@@ -1,6 +1,7 @@
 # Builds and runs the tests. README.md in this folder lists the targets.
-UNIT_SRC := $(wildcard tests/unit/*/test_*.c tests/unit/*/*/test_*.c)
-INTEGRATION_SRC := $(wildcard tests/integration/*/it_*.c)
+tests_in = $(sort $(shell find $1 -name 'it_*.c' -o -name 'test_*.c'))
+UNIT_SRC := $(call tests_in,tests/unit)
+INTEGRATION_SRC := $(call tests_in,tests/integration)
 # Those that wait longest start first, so that a run does not end with one of them alone.
 SLOW_LONG := it_faults it_chain it_denied it_full it_group_start it_refused it_retries it_room it_sentinel it_sharded \
 	it_silent_gaps it_two_masters test_simulation
