@@ -69,13 +69,17 @@ execute_named() { # execute_named PROGRAM LOG NAME
 }
 
 run() { # run INDEX, in a shell of its own: saves its output, status and milliseconds
-    local program=$B/${names[$1]%/*} start status
+    local name=${names[$1]} program=$B/${names[$1]%/*} start status
     start=$(date +%s%N)
-    [ -e "$program" ] || program=$(compgen -G "tests/*/${names[$1]}.sh")
-    case ${names[$1]} in
-    */*) execute_named "$program" "$logs/$1" "${names[$1]#*/}" ;;
-    *) execute "$program" "$logs/$1" ;;
-    esac
+    [ -e "$program" ] || program=$(compgen -G "tests/*/$name.sh")
+    if [ -z "$program" ]; then
+        echo "FAILED: no test program is named ${name%/*}, or this target does not build it" >"$logs/$1"
+        false
+    elif [[ $name == */* ]]; then
+        execute_named "$program" "$logs/$1" "${name#*/}"
+    else
+        execute "$program" "$logs/$1"
+    fi
     status=$?
     echo "$status $((($(date +%s%N) - start) / 1000000))" >"$logs/$1.over"
     mv "$logs/$1.over" "$logs/$1.end"

@@ -60,6 +60,23 @@ static bool selected(const char *filter, const char *name)
     return false;
 }
 
+/* Reports the first name in the filter that selects no row. */
+static bool check_filter(const char *filter)
+{
+    while (filter && *filter) {
+        size_t length = strcspn(filter, ","), i = 0;
+        while (i < bench_row_count && strncmp(bench_rows[i].name, filter, length) != 0)
+            i++;
+        if (i == bench_row_count) {
+            fprintf(stderr, "BENCH_ROWS: \"%.*s\" selects no row; tests/bench/rows.c lists them.\n",
+                    (int)length, filter);
+            return false;
+        }
+        filter += length + (filter[length] == ',');
+    }
+    return true;
+}
+
 static size_t group_length(const char *name)
 {
     return strcspn(name, ".");
@@ -265,6 +282,8 @@ int main(int argc, char **argv)
     add_to_path("/usr/sbin"); /* where a user's own PATH has no nats-server */
     if (argc > 1)
         return run_one(argv + 1);
+    if (!check_filter(suite.filter))
+        return 2;
     choose_rows(&suite);
     if (!json_open(getenv("BENCH_JSON")) || !start_servers(&suite)) {
         stop_servers();

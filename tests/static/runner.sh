@@ -68,6 +68,20 @@ FAIL silent 0 passed, 1 failed
 failed: crashes silent
 1 passed, 2 failed, 0 skipped
 END
+check 'a name without a program is reported' reports 1 absent absent/one <<'END'
+FAIL absent 0 passed, 1 failed
+FAIL absent/one 0 passed, 1 failed
+== absent
+FAILED: no test program is named absent, or this target does not build it
+== absent: exit status 1
+== absent/one
+FAILED: no test program is named absent, or this target does not build it
+== absent/one: exit status 1
+absent: FAILED: no test program is named absent, or this target does not build it
+absent/one: FAILED: no test program is named absent, or this target does not build it
+failed: absent absent/one
+0 passed, 2 failed, 0 skipped
+END
 EVB_TEST_TIMEOUT=0.1 check 'a program that hangs is stopped' reports 1 hangs <<'END'
 FAIL hangs 0 passed, 1 failed
 == hangs
@@ -180,6 +194,13 @@ judges_server() { # judges_server STATUS PROGRAM: as check-servers does, for a s
 }
 check 'a known lack of a server is excused' judges_server 0 fails
 check 'a program that crashes with a server is not' judges_server 1 crashes
+
+servers_need_tests() { # The server is in place, so that nothing is downloaded.
+    install -D "$work/silent" "$work/servers/redis-7.0/bin/redis-server" &&
+        B=$work SERVERS=redis-7.0 tests/variants/servers.sh passes &&
+        ! B=$work SERVERS=redis-7.0 tests/variants/servers.sh
+}
+check 'a run with other servers fails without tests' servers_need_tests
 
 # With 1,000 of 12,000 ports, some would repeat by chance.
 check 'no port is given out twice' diff <(echo 1000) <({ free_ports 500 && free_ports 500; } | tr ' ' '\n' | sort -u | wc -l)

@@ -31,6 +31,10 @@ try() { # try NAME RELEASE PACKAGE TEST...
     awk -v server="$1" -f tests/variants/servers/failures.awk tests/variants/servers/lacks.txt "$log"
 }
 
+[ $# -gt 0 ] || {
+    echo "No test program is selected: check SERVER_TESTS in tests/variants/servers/servers.mk." >&2
+    exit 2
+}
 for name in ${SERVERS-}; do
     grep -q "^$name " <<<"$servers" || {
         echo "SERVERS: there is no $name in tests/variants/servers.sh" >&2
