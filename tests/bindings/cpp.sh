@@ -12,8 +12,12 @@ compile() { # compile PROGRAM
 }
 
 lint() {
-    clang-format --dry-run --Werror --style=file:$folder/.clang-format include/evbus.hpp $folder/*.?pp || return
-    clang-tidy --quiet $folder/*.cpp -- -std=c++17 "${flags[@]}" 2>"$tmp/tidy" || {
+    local sources headers
+    # count.cc dates from the first release, whose files are not linted.
+    mapfile -t sources < <(find $folder tests -name '*.cpp' -o -name '*.cc' ! -path tests/packaging/install/count.cc)
+    mapfile -t headers < <(find include $folder tests -name '*.hpp')
+    clang-format --dry-run --Werror --style=file:$folder/.clang-format "${sources[@]}" "${headers[@]}" || return
+    clang-tidy --quiet --config-file=$folder/.clang-tidy "${sources[@]}" -- -std=c++17 "${flags[@]}" 2>"$tmp/tidy" || {
         cat "$tmp/tidy"
         return 1
     }

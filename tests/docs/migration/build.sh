@@ -17,7 +17,8 @@ ln -sfn "$B/languages/node/evbus" "$out/node_modules/evbus"
 cp examples/migration/*.{ts,json} tests/docs/migration/cluster_pods.js "$out"
 "$out/node_modules/.bin/tsc" -p "$out"
 
-for program in examples/migration/coordinator.go tests/bench/receivers/receive.go; do
+mapfile -t programs < <(find examples/migration tests/bench -name '*.go')
+for program in "${programs[@]}"; do
     ! gofmt -d "$program" | grep . || exit 1
     gopath_go vet "$program"
 done
