@@ -25,6 +25,7 @@ DRIVERS = Path(os.environ.get("B", "build")).resolve() / "languages"
 STORE = DRIVERS.parent / "bin/redis-server"  # the store of memory://, on a socket for several processes
 NEED_ACLS = ("log", "password", "reconnect")  # capabilities whose scenarios log in as a user
 JOBS = 8  # scenarios mostly wait
+PROGRESS = Path(os.environ.get("EVB_TEST_PROGRESS", os.devnull))  # tests/run.sh limits a check, not their sum
 
 
 class Suite:
@@ -55,6 +56,7 @@ class Suite:
             if os.environ.get("V"):
                 print(f"ok: {name} ({time.monotonic() - began:.1f} s)\n", end="", flush=True)
             self.results.append(True)
+        PROGRESS.write_text("")
 
     def run(self, program: Path, scenario: Scenario) -> None:
         run = Run(self.server, Path(tempfile.mkdtemp(prefix="run", dir=self.folder)), program, DRIVERS / "cpp/driver")
