@@ -33,9 +33,8 @@ struct client {
 
 struct script {
     char command[32];
-    char *bytes; /* owned; NULL: only counted */
+    char *bytes; /* owned; NULL: the usual answer */
     int left;    /* 0: for ever */
-    int seen;
 };
 
 struct word {
@@ -50,7 +49,6 @@ struct rude {
     /* under lock */
     bool stop, drip, mute;
     char *greeting; /* owned */
-    int accepted;
     struct client clients[CLIENTS_MOST];
     struct script scripts[SCRIPTS_MOST];
     int script_count;
@@ -189,7 +187,6 @@ static void obey(struct rude *rude, struct client *client, const struct word *wo
     char name[32];
     snprintf(name, sizeof name, "%.*s", (int)words[0].length, words[0].text);
     struct script *script = find(rude, name);
-    script->seen++;
     if (rude->mute)
         return;
     if (script->bytes) {
@@ -275,7 +272,6 @@ static void take_client(struct rude *rude)
         close(fd);
         return;
     }
-    rude->accepted++;
     setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience);
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     rude->clients[slot].fd = fd;
@@ -445,14 +441,6 @@ void rude_set_greeting(struct rude *rude, const char *bytes)
     pthread_mutex_unlock(&rude->lock);
 }
 
-int rude_count(struct rude *rude, const char *command)
-{
-    pthread_mutex_lock(&rude->lock);
-    int seen = find(rude, command)->seen;
-    pthread_mutex_unlock(&rude->lock);
-    return seen;
-}
-
 int rude_connections(struct rude *rude, int who)
 {
     int count = 0;
@@ -461,12 +449,4 @@ int rude_connections(struct rude *rude, int who)
         count += rude->clients[i].fd >= 0 && (client_kind(&rude->clients[i]) & who);
     pthread_mutex_unlock(&rude->lock);
     return count;
-}
-
-int rude_accepted(struct rude *rude)
-{
-    pthread_mutex_lock(&rude->lock);
-    int accepted = rude->accepted;
-    pthread_mutex_unlock(&rude->lock);
-    return accepted;
 }

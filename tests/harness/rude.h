@@ -29,9 +29,7 @@ void rude_set_mute(struct rude *rude, bool mute); /* reads and answers nothing a
 void rude_set_drip(struct rude *rude, bool drip);
 /* Speaks HTTP: every connection gets this and is closed. NULL: Redis again. */
 void rude_set_greeting(struct rude *rude, const char *bytes);
-int rude_count(struct rude *rude, const char *command); /* commands of that name since the start */
-int rude_connections(struct rude *rude, int who);       /* that are open */
-int rude_accepted(struct rude *rude);                   /* connections so far */
+int rude_connections(struct rude *rude, int who); /* that are open */
 /* A message in the RESP2 form, to every subscriber, subscribed to it or not. */
 int rude_message(struct rude *rude, const char *channel, const void *bytes, size_t length);
 
