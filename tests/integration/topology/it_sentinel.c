@@ -194,6 +194,29 @@ static bool is_left(void *server)
     return left;
 }
 
+static int newest_epoch(void)
+{
+    static const char name[] = "\nconfig-epoch\n";
+    int newest = 0;
+    for (int i = 0; i < SENTINEL_WATCH; i++) {
+        char *text = server_text(all.watch[i], "SENTINEL MASTER mymaster");
+        const char *at = strstr(text, name);
+        int epoch = at ? atoi(at + strlen(name)) : 0;
+        if (epoch > newest)
+            newest = epoch;
+        free(text);
+    }
+    return newest;
+}
+
+/* On a busy machine the Sentinels can fail over again. Each failover raises their epoch. */
+static void expect_counted(evbus *bus)
+{
+    int64_t failovers = evbus_stat(bus, "failovers");
+    ck_assert_int_ge(failovers, 1);
+    ck_assert_int_le(failovers, newest_epoch());
+}
+
 START_TEST(follows_the_master)
 {
     begin();
@@ -212,8 +235,8 @@ START_TEST(follows_the_master)
         server_continue(old); /* it takes itself for the master, until a Sentinel tells it */
     expect_passes();
     ck_assert(!is_on(from, old));
-    ck_assert_int_eq(evbus_stat(from, "failovers"), 1);
-    ck_assert_int_eq(evbus_stat(to, "failovers"), 1);
+    expect_counted(from);
+    expect_counted(to);
     ck_assert(_i == 1 || until(is_left, old, SOON));
     end();
 }
@@ -236,8 +259,8 @@ START_TEST(a_sentinel_sleeps)
         ck_assert(wait_more(&wait));
     ck_assert(until(is_left, all.data[0], SOON));
     expect_passes();
-    ck_assert_int_eq(evbus_stat(from, "failovers"), 1);
-    ck_assert_int_eq(evbus_stat(to, "failovers"), 1);
+    expect_counted(from);
+    expect_counted(to);
     end();
 }
 END_TEST
