@@ -354,7 +354,7 @@ check 'the Markdown form of the C reference is up to date' man/markdown.sh --che
 check 'no link leads to roff; link to man/api/NAME.3.md' no_links_to_roff
 check 'pages have their sections' sections_there
 
-mapfile -t with_programs < <(ls man/*.3; grep -l '^#include <evbus' man/evbus_*.7.md) # not the tutorial
+mapfile -t with_programs < <(ls man/evbus_*.3; grep -l '^#include <evbus' man/evbus_*.7.md) # not the tutorial
 check 'a redis-server for the examples' redis-server --version
 try_all
 for page in "${with_programs[@]}"; do
