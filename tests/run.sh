@@ -2,6 +2,7 @@
 # Runs test programs: B=build tests/run.sh NAME... Each is build/NAME, a Check program, or a script,
 # tests/*/NAME.sh, that prints "N passed, N failed" (tests/harness/check.sh). A line "SKIPPED: TEST: REASON"
 # is a skipped test. A program that crashes, hangs or reports nothing counts as one failed test.
+# If CPPFLAGS enables a sanitizer, a report from any process that a program starts fails that program.
 # NAME/CASE runs one case of a Check program or, if it has no such case, the test function of that name.
 #
 # Prints one line for each program, then the output of those that failed, the skipped tests, the first
@@ -68,9 +69,29 @@ execute_named() { # execute_named PROGRAM LOG NAME
     return 1
 }
 
+# A test may ignore a child's status and standard error, so each process writes its reports to PREFIX.PID.
+redirect_reports() { # redirect_reports PREFIX
+    export ASAN_OPTIONS="${ASAN_OPTIONS-}:log_path=$1" TSAN_OPTIONS="${TSAN_OPTIONS-}:log_path=$1"
+    export UBSAN_OPTIONS="${UBSAN_OPTIONS-}:log_path=$1:print_summary=1" # gcc's writes only the summary there
+}
+
+print_reports() { # print_reports PREFIX: fails if there is one. Other messages of a sanitizer are only printed.
+    local file status=0
+    for file in "$1".*; do
+        [ -e "$file" ] || continue
+        if grep -aqE '(ERROR|WARNING|SUMMARY): [A-Za-z]+Sanitizer:' "$file"; then
+            printf '\nFAILED: a sanitizer reported an error in process %s\n' "${file##*.}"
+            status=1
+        fi
+        cat "$file"
+    done
+    return "$status"
+}
+
 run() { # run INDEX, in a shell of its own: saves its output, status and milliseconds
     local name=${names[$1]} program=$B/${names[$1]%/*} start status
     start=$(date +%s%N)
+    [[ ${CPPFLAGS-} != *-fsanitize=* ]] || redirect_reports "$logs/$1.report"
     [ -e "$program" ] || program=$(compgen -G "tests/*/$name.sh")
     if [ -z "$program" ]; then
         echo "FAILED: no test program is named ${name%/*}, or this target does not build it" >"$logs/$1"
@@ -81,6 +102,7 @@ run() { # run INDEX, in a shell of its own: saves its output, status and millise
         execute "$program" "$logs/$1"
     fi
     status=$?
+    print_reports "$logs/$1.report" >>"$logs/$1" || [ "$status" != 0 ] || status=1
     echo "$status $((($(date +%s%N) - start) / 1000000))" >"$logs/$1.over"
     mv "$logs/$1.over" "$logs/$1.end"
 }
