@@ -55,7 +55,7 @@ rpm: $(PACKAGES)/$(DIST).tar.gz
 
 # ABI: each released library is the measure. What is new may be there, what was there must be as it was.
 ABI_OF = $(B)/libevbus.so
-abicheck: $(RELEASES:%=abicheck-%)
+abicheck: $(TESTED_RELEASES:%=abicheck-%) $(RB)/$(NEWEST_RELEASE)/build/libevbus.so
 	tests/packaging/symbol_versions.sh $(RB)/$(NEWEST_RELEASE)/build/libevbus.so $(ABI_OF)
 
 $(RELEASES:%=abicheck-%): abicheck-%: $(RB)/%/build/libevbus.so $(ABI_OF)

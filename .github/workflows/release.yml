@@ -1,10 +1,13 @@
-# What .ci/run leaves out: the binding tests of older releases, the packages, and other servers.
+# What .ci/run leaves out: the stages of tests/release.sh.
 name: Release checks
 
 on:
   schedule:
     - cron: "17 3 * * 1"
   workflow_dispatch:
+    inputs:
+      stages:
+        description: Stages of tests/release.sh; all if empty
 
 permissions:
   contents: read
@@ -12,7 +15,7 @@ permissions:
 jobs:
   linux:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     # Some tests create namespaces and chroots, and orphaned servers need an init process.
     container:
       image: debian:12
@@ -24,11 +27,13 @@ jobs:
         with:
           fetch-depth: 0 # the compatibility tests build earlier releases
           persist-credentials: false
-      - name: Install micromamba, for the servers that Debian lacks
+      - name: Install micromamba, for the servers, libraries and cross compiler that Debian lacks
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - name: Run the release checks
+        env:
+          STAGES: ${{ inputs.stages }}
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           ./pkgconfig/install-deps.sh --all --packages

@@ -91,6 +91,22 @@ failed: hangs
 0 passed, 1 failed, 0 skipped
 END
 
+# shellcheck disable=SC2016
+program leaks 'echo "SUMMARY: AddressSanitizer: 1 byte(s) leaked" >"${ASAN_OPTIONS##*log_path=}.7"' 'echo "1 passed, 0 failed"'
+CPPFLAGS=-fsanitize=address check "a sanitizer's report fails a program whose tests pass" reports 1 leaks passes <<'END'
+FAIL leaks 1 passed, 1 failed
+ok passes 3 passed
+== leaks
+1 passed, 0 failed
+
+FAILED: a sanitizer reported an error in process 7
+SUMMARY: AddressSanitizer: 1 byte(s) leaked
+== leaks: exit status 1
+leaks: FAILED: a sanitizer reported an error in process 7
+failed: leaks
+4 passed, 1 failed, 0 skipped
+END
+
 # With this sleep(1), the limit passes when the script says so.
 mkdir "$work/bin"
 program bin/sleep "[ \$1 = 300 ] || exec /bin/sleep \$1" "until rm $work/limit; do /bin/sleep 0.05; done"
@@ -187,6 +203,10 @@ FAILED: first
 FAILED: second
   rerun: false
 END
+
+release_runs() { STAGES=$1 tests/release.sh echo make 2>&1 | grep -oE '^make .*|no stage "\w+"'; }
+check 'STAGES selects release checks' diff <(echo make check-hiredis NEWEST=all) <(release_runs check-hiredis)
+check 'an unknown stage is refused before any runs' diff <(echo 'no stage "san"') <(release_runs 'abicheck san')
 
 judges_server() { # judges_server STATUS PROGRAM: as check-servers does, for a server that is known to fail `fails`
     B=$work tests/run.sh "$2" | awk -v server=old -f tests/variants/servers/failures.awk <(echo 'old fails/b a reason') -

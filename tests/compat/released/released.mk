@@ -7,13 +7,16 @@ commit_of = $(patsubst $1=%,%,$(filter $1=%,$(RELEASE_TABLE)))
 FIRST_RELEASE := $(firstword $(RELEASES))
 LATER_RELEASES := $(filter-out $(FIRST_RELEASE),$(RELEASES))
 NEWEST_RELEASE := $(lastword $(RELEASES))
+# The releases that abicheck, check-all and check-compat test.
+TESTED_RELEASES = $(RELEASES)
+of_tested_releases = $(filter $(addprefix %_,$(TESTED_RELEASES)),$1)
 RB := $(B)/released
 
 # Each of these takes the release from its own name.
 BESIDE_TESTS := $(RELEASES:%=beside_%)
 STORED_TESTS := $(LATER_RELEASES:%=stored_%)
 UPGRADE_TESTS := $(LATER_RELEASES:%=upgrade_%)
-COMPAT_TESTS := $(BESIDE_TESTS) $(STORED_TESTS) $(UPGRADE_TESTS)
+COMPAT_TESTS := $(call of_tested_releases,$(BESIDE_TESTS) $(STORED_TESTS) $(UPGRADE_TESTS))
 # Only check-compat runs these: they take minutes, and some released tests need a quiet machine.
 BINDING_TESTS := $(foreach r,$(LATER_RELEASES),$(foreach l,$(LANGUAGES),binding_$l_$r programs_$l_$r))
 # The declarations for TypeScript are stable from 0.5.0 on.
@@ -73,13 +76,14 @@ $(UPGRADE_TESTS:%=$(B)/%): $(B)/upgrade_%: $(addprefix $(B)/tests/compat/release
 		$(B)/libevbus.a $(addprefix $(RB)/%/member-jobs-,released today)
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
-$(BINDING_TESTS:%=$(B)/%): tests/compat/released/binding.sh $(LATER_RELEASES:%=$(RB)/%/Makefile) | lib $(B)/$(MODULE)
+$(foreach r,$(LATER_RELEASES),$(eval $(filter %_$r,$(BINDING_TESTS:%=$(B)/%)): | $(RB)/$r/Makefile))
+$(BINDING_TESTS:%=$(B)/%): tests/compat/released/binding.sh | lib $(B)/$(MODULE)
 	@ln -sf $(abspath $<) $@
 
 $(TYPES_TESTS:%=$(B)/%): $(B)/types_%: tests/compat/released/types.sh | $(RB)/%/Makefile
 	@ln -sf $(abspath $<) $@
 
-COMPAT_CHOICE = $(or $(ONLY),$(COMPAT_TESTS) $(BINDING_TESTS) $(TYPES_TESTS))
+COMPAT_CHOICE = $(or $(ONLY),$(COMPAT_TESTS) $(call of_tested_releases,$(BINDING_TESTS) $(TYPES_TESTS)))
 check-compat: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(COMPAT_CHOICE:%=$(B)/%)
 	@$(BUILT_WITH) EVB_TEST_JOBS=$${EVB_TEST_JOBS-$(CPUS)} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600} \
