@@ -80,8 +80,8 @@ void sentinels_start(struct sentinels *all, const char *lines)
     ck_assert(until(has_replicas, all->data[0], START_MS));
     snprintf(config, sizeof config,
              "sentinel monitor mymaster 127.0.0.1 %d 2\n"
-             "sentinel down-after-milliseconds mymaster 500\n"
-             "sentinel failover-timeout mymaster 5000\n%s",
+             "sentinel down-after-milliseconds mymaster 600000\n"
+             "sentinel failover-timeout mymaster 600000\n%s",
              all->data[0]->port, lines ? lines : "");
     all->hosts[0] = '\0';
     for (int i = 0; i < SENTINEL_WATCH; i++) {
@@ -94,6 +94,16 @@ void sentinels_start(struct sentinels *all, const char *lines)
                  all->watch[i]->port);
     }
     sentinels_settle(all, all->data[0]);
+}
+
+void sentinels_detect_failures(struct sentinels *all, int silence_ms)
+{
+    for (int i = 0; i < SENTINEL_WATCH; i++) {
+        long long rc = server_command(
+            all->watch[i], "SENTINEL SET mymaster down-after-milliseconds %d failover-timeout 5000",
+            silence_ms);
+        ck_assert_msg(rc == 0, "%s", server_error());
+    }
 }
 
 void sentinels_end(struct sentinels *all)

@@ -14,15 +14,13 @@ struct sentinels {
     char hosts[100]; /* for sentinel.hosts */
 };
 
-/* `lines` with which only sentinels_fail_over() starts a failover. Otherwise a master that is silent
- * for half a second is replaced, which a busy machine can cause at any time. */
-#define SENTINELS_MANUAL                                                                           \
-    "sentinel down-after-milliseconds mymaster 600000\n"                                           \
-    "sentinel failover-timeout mymaster 600000\n"
-
 /* Returns when the Sentinels know each other and both replicas: a failover is possible. `lines`
  * (may be NULL) go into the configuration of the Sentinels. */
 void sentinels_start(struct sentinels *all, const char *lines);
+/* From now on, the Sentinels replace a master that is silent for `silence_ms`. A busy machine can
+ * cause that at any time, so call this just before stopping the master. Without it, only
+ * sentinels_fail_over() starts a failover. */
+void sentinels_detect_failures(struct sentinels *all, int silence_ms);
 void sentinels_end(struct sentinels *all);
 /* Returns when all Sentinels name this master, and both others follow it: the next failover is
  * possible. */

@@ -89,7 +89,7 @@ END_TEST
 START_TEST(after_a_failover)
 {
     struct sentinels all;
-    sentinels_start(&all, SENTINELS_MANUAL);
+    sentinels_start(&all, NULL);
     open_all("sentinel.hosts", all.hosts);
     sentinels_fail_over(&all);
     expect_spread("after a failover");

@@ -298,7 +298,7 @@ START_TEST(through_a_failover)
     atomic_int result = 0;
     if (server_skip_in_cluster("it needs Sentinels"))
         return;
-    sentinels_start(&all, SENTINELS_MANUAL);
+    sentinels_start(&all, NULL);
     bus = bus_with("sentinel.hosts", all.hosts, "workers", "0", NULL);
     other = bus_with("sentinel.hosts", all.hosts, NULL);
     expect_connected(bus, SOON);

@@ -42,7 +42,7 @@ static void begin(int which)
     if (topology == STANDALONE)
         server = server_start(NULL);
     else if (topology == SENTINEL)
-        sentinels_start(&sentinels, SENTINELS_MANUAL);
+        sentinels_start(&sentinels, NULL);
     else
         cluster_start(&cluster, 2, false);
     admin = open_bus();

@@ -185,7 +185,7 @@ START_TEST(lists_a_master_behind_sentinels)
 {
     struct sentinels all;
     char url[200];
-    sentinels_start(&all, SENTINELS_MANUAL);
+    sentinels_start(&all, NULL);
     snprintf(url, sizeof url, "redis-sentinel://127.0.0.1:%d/mymaster", all.watch[0]->port);
     check_topology(url, "yes");
     sentinels_end(&all);

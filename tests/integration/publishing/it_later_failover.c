@@ -5,6 +5,7 @@
 #include "harness/child.h"
 #include "harness/recorder.h"
 #include "harness/sentinel.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <fcntl.h>
@@ -14,7 +15,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-enum { SOON = 20000, MOST = 200000, PUBLISHERS = 4 };
+enum { MOST = 200000, PUBLISHERS = 4 };
 
 /* A file that publishers write and the test reads: it tells what they knew when they were killed. */
 struct book {
@@ -218,7 +219,7 @@ START_TEST(killed_publishers_and_a_failover)
     int spread_ms = count > 20000 ? 60000 : 9000, ms = first_ms + spread_ms + SOON;
     struct sentinels all;
     struct child child[PUBLISHERS];
-    sentinels_start(&all, SENTINELS_MANUAL);
+    sentinels_start(&all, NULL);
     recorder_init(&seen);
     evbus *to = bus_with("sentinel.hosts", all.hosts, "publish.replicas", "1", NULL);
     bus_subscribe(to, "t", "size=1000000", note, &seen);
@@ -258,7 +259,7 @@ START_TEST(a_master_that_told_nobody)
 {
     enum { COUNT = 50, DELAY_MS = 1500 };
     struct sentinels all;
-    sentinels_start(&all, SENTINELS_MANUAL);
+    sentinels_start(&all, NULL);
     recorder_init(&seen);
     evbus *bus = bus_with("sentinel.hosts", all.hosts, "publish.replicas", "1", NULL);
     bus_subscribe(bus, "t", NULL, recorder_handle, &seen);

@@ -459,7 +459,7 @@ START_TEST(failover)
     struct sentinels all;
     struct program *program[2];
     char *argv[] = {(char *)program_built("failover"), "100000", NULL};
-    sentinels_start(&all, SENTINELS_MANUAL);
+    sentinels_start(&all, NULL);
     for (int i = 0; i < SENTINEL_WATCH; i++) /* or a pause of 2 s suspends failovers for 30 s */
         server_command(all.watch[i], "SENTINEL DEBUG tilt-trigger 600000 tilt-period 1");
     setenv("EVBUS_SENTINEL_HOSTS", all.hosts, 1);

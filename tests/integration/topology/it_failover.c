@@ -70,10 +70,10 @@ static void end_slow(int64_t sum, const int *published)
     recorder_fini(&slow.got);
 }
 
-/* `lines` of the Sentinels' configuration, and the publisher's failover.window; NULL: defaults. */
-static void begin(const char *lines, const char *window)
+/* The publisher's failover.window; NULL: the default. */
+static void begin(const char *window)
 {
-    sentinels_start(&all, lines);
+    sentinels_start(&all, NULL);
     from = bus_with("sentinel.hosts", all.hosts, window ? "failover.window" : NULL, window, NULL);
     to =
         bus_with("sentinel.hosts", all.hosts, "queue.size", "1000000", "queue.bytes", "1GiB", NULL);
@@ -148,12 +148,13 @@ static void end(const char *what)
 
 START_TEST(one_after_the_other)
 {
-    begin(NULL, NULL);
+    begin(NULL);
     struct server *master = all.data[0], *next;
     let_be_acked(300);
     sentinels_fail_over(&all);
     next = await_another(master);
     let_be_acked(300);
+    sentinels_detect_failures(&all, 500);
     server_stop(next);
     master = await_another(next);
     server_continue(next);
@@ -168,7 +169,7 @@ END_TEST
 /* The replicas sleep while the master acknowledges events, and it is gone when they wake up. */
 START_TEST(what_the_replicas_lack)
 {
-    begin(SENTINELS_MANUAL, "60s");
+    begin("60s");
     let_be_acked(300);
     server_stop(all.data[1]);
     server_stop(all.data[2]);
@@ -190,12 +191,13 @@ END_TEST
  * than failover.window, with connections that seem to be fine. */
 START_TEST(a_long_silence)
 {
-    begin("sentinel down-after-milliseconds mymaster 5000\n", NULL);
+    begin(NULL);
     let_be_acked(300);
     server_stop(all.data[1]);
     server_stop(all.data[2]);
     server_command(all.data[0], "CLIENT KILL TYPE replica");
     let_new_ones_be_acked(300);
+    sentinels_detect_failures(&all, 5000);
     server_stop(all.data[0]);
     hurry();
     server_continue(all.data[1]);
@@ -210,7 +212,7 @@ END_TEST
 /* The connection breaks, and comes back to the same master, before that dies. */
 START_TEST(a_break_before_it)
 {
-    begin(NULL, NULL);
+    begin(NULL);
     let_be_acked(300);
     server_stop(all.data[1]);
     server_stop(all.data[2]);
@@ -219,6 +221,7 @@ START_TEST(a_break_before_it)
     int64_t connects = evbus_stat(from, "connects");
     server_command(all.data[0], "CLIENT KILL TYPE normal");
     expect_stat(from, "connects", connects + 1, SOON);
+    sentinels_detect_failures(&all, 500);
     server_kill(all.data[0]);
     hurry();
     server_continue(all.data[1]);

@@ -155,6 +155,7 @@ START_TEST(discovered_sentinel_reports_the_failover)
     while (!is_heard(all.watch[1]) && !is_heard(all.watch[2]))
         ck_assert(wait_more(&wait));
     int64_t since_us = now_us();
+    sentinels_detect_failures(&all, 500);
     server_kill(all.watch[0]);
     server_kill(all.data[0]);
     expect_moved("kill -9 of master and configured Sentinel", 1, all.data[0], since_us);
@@ -223,6 +224,8 @@ START_TEST(follows_the_master)
     expect_passes();
     struct server *old = all.data[0];
     int64_t since_us = now_us();
+    if (_i > 0)
+        sentinels_detect_failures(&all, 500);
     if (_i == 0)
         sentinels_fail_over(&all);
     else if (_i == 1)
@@ -248,6 +251,7 @@ START_TEST(a_sentinel_sleeps)
 {
     begin();
     int64_t since_us = now_us();
+    sentinels_detect_failures(&all, 500);
     server_stop(all.watch[0]);
     server_stop(all.data[0]);
     expect_moved("SIGSTOP of master and Sentinel", 1, all.data[0], since_us);
