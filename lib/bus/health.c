@@ -114,6 +114,19 @@ static void add_waiting(const struct evbus *bus, char reason[EVB_REASON_TEXT])
             snprintf(reason + length, EVB_REASON_TEXT - length, "; %.400s", text);
 }
 
+/* Not a part of evb_bus_refusal(), because Redis accepts and delivers these events. */
+static bool lacks_replicas(const struct evbus *bus, char reason[EVB_REASON_TEXT])
+{
+    EVB_PARTITIONS(bus, part)
+        if (evb_redis_lacks_replicas(&part->redis)) {
+            snprintf(reason, EVB_REASON_TEXT,
+                     "too few replicas confirm events: restore the replicas, or lower "
+                     "publish.replicas");
+            return true;
+        }
+    return false;
+}
+
 const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT])
 {
     int mode = atomic_load(&bus->mode);
@@ -128,7 +141,7 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
         evb_bus_away(bus, why);
         snprintf(reason, EVB_REASON_TEXT, "not connected to Redis (%s)", why);
         add_waiting(bus, reason);
-    } else if (evb_bus_refusal(bus, reason) != 0) {
+    } else if (evb_bus_refusal(bus, reason) != 0 || lacks_replicas(bus, reason)) {
         add_waiting(bus, reason);
     } else if (evb_spool_fault(bus->spool, reason) == 0) {
         snprintf(reason, EVB_REASON_TEXT, "%s", of_sub);

@@ -96,6 +96,7 @@ struct evb_redis {
     /* read by any thread */
     _Atomic int state;
     _Atomic int64_t rtt_us, retry_at_ms, attempts; /* rtt -1: unknown; retry 0: none planned */
+    _Atomic int64_t failed_waits; /* consecutive WAITs with too few replicas; 0 if nothing waits */
 
     /* loop only */
     struct evb_client *client, own_client; /* the first is the Cluster's, or the second */
@@ -176,6 +177,8 @@ void evb_redis_await(struct evb_redis *redis, struct evb_replica_wait *wait);
 /* Sends a WAIT if one is due. evb_redis_idle() does so itself, except on a shared connection: there
  * it follows the writes of all shards, so that it covers all that share the connection. */
 void evb_redis_await_replicas(struct evb_redis *redis);
+/* True while writes wait because too few replicas confirm them. Any thread. */
+bool evb_redis_lacks_replicas(const struct evb_redis *redis);
 
 /* Its state machine. */
 enum evb_redis_state evb_redis_state(const struct evb_redis *redis);

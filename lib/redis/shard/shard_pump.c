@@ -84,6 +84,10 @@ static void on_replicas(const struct evb_reply *reply, void *user)
         evb_log(redis->log, EVBUS_LOG_WARNING, "redis: publish.replicas is met again");
     for (size_t i = 0, count = sharers(redis, shards); i < count; i++) {
         shards[i]->replicas_missing = !enough;
+        if (!enough && evb_reply_fits(reply, ":"))
+            atomic_fetch_add(&shards[i]->failed_waits, 1);
+        else
+            atomic_store(&shards[i]->failed_waits, 0);
         if (enough)
             evb_outbox_secured(&shards[i]->outbox);
         EVB_LIST_EACH(&shards[i]->replica_waits, node) {
@@ -106,10 +110,13 @@ void evb_redis_await_replicas(struct evb_redis *redis)
 {
     const struct evb_outbox *outbox = &redis->outbox;
     struct evb_redis *shards[EVB_RIDERS];
-    if (!outbox->replicas || evb_redis_state(redis) != EVB_REDIS_READY ||
-        (redis->waited_for == outbox->written_count && !outbox->stored &&
-         evb_list_empty(&redis->replica_waits)))
+    if (!outbox->replicas || evb_redis_state(redis) != EVB_REDIS_READY)
         return;
+    if (redis->waited_for == outbox->written_count && !outbox->stored &&
+        evb_list_empty(&redis->replica_waits)) {
+        atomic_store_explicit(&redis->failed_waits, 0, memory_order_relaxed);
+        return;
+    }
     size_t count = sharers(redis, shards);
     for (size_t i = 0; i < count; i++)
         if (shards[i]->waits)
@@ -119,6 +126,12 @@ void evb_redis_await_replicas(struct evb_redis *redis)
     const char *words[] = {"WAIT", EVB_NUMBER(outbox->replicas), EVB_NUMBER(WAIT_MS), NULL};
     redis->waits = evb_asks_send(&redis->asks, words, on_replicas, redis);
     evb_link_flush(&redis->publisher.link);
+}
+
+/* One late confirmation is not a fault. */
+bool evb_redis_lacks_replicas(const struct evb_redis *redis)
+{
+    return atomic_load(&redis->failed_waits) > 1;
 }
 
 /* A plain PUBLISH would overtake the connection's first call if the server lacks the script. */

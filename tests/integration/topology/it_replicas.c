@@ -94,6 +94,48 @@ START_TEST(waits_for_the_replica)
 }
 END_TEST
 
+static bool is_healthy(void *bus)
+{
+    return evbus_stat(bus, "healthy") == 1;
+}
+
+static bool lacks_replicas(void *bus)
+{
+    char *report = evbus_health_json(bus);
+    bool lacks = strstr(report, "\"status\":\"degraded\"") && strstr(report, "publish.replicas");
+    evbus_string_free(report);
+    return lacks;
+}
+
+START_TEST(is_degraded_until_the_replica_returns)
+{
+    evbus *bus = server_bus(master, "publish.replicas", "1", "health.require.redis", "yes", NULL);
+    expect_connected(bus, SOON);
+    server_stop(replica);
+    publish(bus, 1);
+    ck_assert(until(lacks_replicas, bus, SOON));
+    ck_assert(!is_healthy(bus));
+    ck_assert_int_eq(evbus_ready(bus), 1);
+    ck_assert_int_eq(evbus_flush(bus, 10), EVBUS_ETIMEDOUT);
+    server_continue(replica);
+    expect_count(&acked, 1, SOON);
+    ck_assert(is_healthy(bus));
+    bus_end(bus);
+}
+END_TEST
+
+/* The bus sends no further WAIT, so no reply shows that the replica is back. */
+START_TEST(is_healthy_after_a_cancellation_times_out)
+{
+    evbus *bus = server_bus(master, "publish.replicas", "1", NULL);
+    expect_connected(bus, SOON);
+    server_stop(replica);
+    ck_assert_int_eq(evbus_cancel(bus, "t", "id", 1500), EVBUS_ETIMEDOUT);
+    ck_assert(until(is_healthy, bus, SOON));
+    bus_end(bus);
+}
+END_TEST
+
 /* What the replica did not have goes again to the master that it became, and comes once. */
 START_TEST(outlives_the_master)
 {
@@ -126,6 +168,8 @@ int main(int argc, char **argv)
     tcase_set_timeout(tests, 120);
     tcase_add_test(tests, one_wait_a_call);
     tcase_add_test(tests, waits_for_the_replica);
+    tcase_add_test(tests, is_degraded_until_the_replica_returns);
+    tcase_add_test(tests, is_healthy_after_a_cancellation_times_out);
     tcase_add_test(tests, outlives_the_master);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
