@@ -3,7 +3,8 @@
  * of the library's own table. usage: config5 man/NAME.5.in >man/NAME.5.md
  *
  * The template's line "@aliases" becomes table rows, and "@settings GROUP" the settings whose keys
- * begin with that word. "@names GROUP" becomes a list item with only their keys.
+ * begin with that word. "@names GROUP" becomes a list item with only their keys. A few rarely
+ * needed settings form the group "other" instead.
  */
 #include "base/list.h"
 #include "config/option.h"
@@ -116,8 +117,13 @@ static void put_setting(const struct row *row)
 
 static bool is_in_group(const struct row *row, const char *group)
 {
+    static const char *const others[] = {"bus.role", "redis.pool.size", "redis.max.retries",
+                                         "group.count.crashes"};
     size_t length = strcspn(row->option.name, ".");
 
+    for (size_t i = 0; i < EVB_COUNT(others); i++)
+        if (strcmp(row->option.name, others[i]) == 0)
+            return strcmp(group, "other") == 0;
     return length == strlen(group) && strncmp(row->option.name, group, length) == 0;
 }
 
