@@ -83,7 +83,7 @@ static bool get_going(void)
     guest.bus = evbus_open(config);
     evbus_config_free(config);
     guest.process = evbus_default();
-    if (!guest.bus || !guest.process || evbus_wait_connected(guest.bus, SOON) != 0)
+    if (!guest.bus || !guest.process || evbus_wait_connected(guest.bus, suite_patience(SOON)) != 0)
         return false;
     guest.subs[0] = evbus_subscribe(guest.bus, "t", NULL, handle_count, &guest.seen);
     guest.subs[1] =

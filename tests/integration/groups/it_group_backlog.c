@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/middle.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include "event/codec.h"
@@ -12,8 +13,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-enum { SOON = 15000 };
 
 #define REGISTRY "evbus:group:{0}"
 #define STREAM   "evbus:group:{0}:g:evbus:events:order.*"

@@ -3,13 +3,14 @@
 #include "harness/bus.h"
 #include "harness/peer.h"
 #include "harness/recorder.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-enum { SOON = 20000, MEMBERS = 3 };
+enum { MEMBERS = 3 };
 
 #define STREAM "evbus:group:{0}:g:evbus:events:job"
 #define SETTINGS                                                                                   \
@@ -20,10 +21,11 @@ static struct peer *peers[MEMBERS];
 static evbus *bus;
 static struct recorder done; /* what members say they have done */
 static int sent;
+static const char *reclaim = "1s";
 
 static evbus *open_quick(const char *key, const char *value)
 {
-    return server_bus(server, "redis.ping.interval", "200ms", "group.reclaim", "1s",
+    return server_bus(server, "redis.ping.interval", "200ms", "group.reclaim", reclaim,
                       "group.retry.delay", "20ms", "outbox.age", "5m", "reconnect.backoff.max",
                       "200ms", key, value, NULL);
 }
@@ -272,6 +274,8 @@ START_TEST(too_large_for_one)
     int count = seen ? 3 : 1;
     struct large handled = {0}, letter = {0}, small = {0};
     char *data = malloc(bytes), want[40];
+    if (larges[_i].room) /* the job becomes a letter unless it is taken in three such periods */
+        reclaim = "10s";
     begin(NULL);
     evbus *big = open_quick("event.max.bytes", "32MiB");
     evbus_sub *sub = bus_subscribe(bus, "job", "group=g", keep_large, &small);

@@ -366,7 +366,7 @@ START_TEST(pending_calls_end)
     server_kill(cluster.node[0]);
     ck_assert_int_eq(evbus_release(bus, "{hello}"), 0);
     ck_assert_int_eq(evbus_release(bus, keys[2]), 0);
-    ck_assert_int_eq(evbus_close(bus, SOON), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     ck_assert(!has_key(2, keys[2]));
     end();
 }

@@ -431,6 +431,26 @@ static int grow_backlog(evbus_sub *sub, evbus_event *event, void *grown)
     return handle_count(sub, event, grown);
 }
 
+static atomic_int claims_phase, phase_reads;
+
+static void read_claims_phase(struct evb_job *job)
+{
+    (void)job;
+    claims_phase = evb_claims_of(bus)->phase;
+    phase_reads++;
+}
+
+/* Only the loop may read the phase. */
+static bool close_awaits_calls(void *unused)
+{
+    static struct evb_job job = {.run = read_claims_phase};
+    int reads = phase_reads;
+    (void)unused;
+    evb_loop_post(&bus->loop, &job);
+    expect_count(&phase_reads, reads + 1, SOON);
+    return claims_phase == EVB_CLOSE_CALLS;
+}
+
 START_TEST(close_leaves_a_grown_backlog_to_the_successor)
 {
     enum { EVENTS = 1500, FIRST_SIZE = 1000 };
@@ -447,8 +467,7 @@ START_TEST(close_leaves_a_grown_backlog_to_the_successor)
     expect_stat(bus, "queued", EVENTS - 1, SOON);
     int held = _i == 2 ? FIRST_WINDOW : 1;
     begin_long_close();
-    for (struct wait wait = wait_for(SOON); evb_claims_of(bus)->phase != EVB_CLOSE_CALLS;)
-        ck_assert(wait_more(&wait));
+    ck_assert(until(close_awaits_calls, NULL, SOON));
     other_allowed = 1;
     finish_closing();
     ck_assert_int_eq(started, held + FIRST_SIZE);
