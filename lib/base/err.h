@@ -23,7 +23,8 @@ enum {
     EVB_NO_SUB = 4,
     EVB_NO_EVENT = 8,
     EVB_NO_LIST = 16,
-    EVB_NO_HANDLE = 31 /* none of these */
+    EVB_NO_HANDLE = 31, /* none of these */
+    EVB_NO_FIELD = 32   /* of an event's data */
 };
 /* NULL, for whoever has just failed to make one. */
 void *evb_none(int missing);

@@ -14,7 +14,7 @@
 #include <string.h>
 
 enum { LEVEL_BITS = 0xf, TALLY_MS = 1000 };
-/* On standard error: the time between repeats of a line, and between any lines after a burst. */
+/* On standard error: the time between repeats of a line, and between lines after a burst. */
 enum { REPEAT_MS = 30000, PACE_MS = 10000 };
 
 /* The process's default: what buses opened later begin with. */
@@ -93,32 +93,96 @@ static uint64_t hash_wording(const char *line)
     return hash;
 }
 
-/* False: standard error has had this line lately, or too many others. An outage's reason is logged
- * only once, so other lines must not displace it. */
-static bool admit_line(struct evb_log_recent *recent, int level, const char *line)
+/* Each kind of line has its own budget, so that none can hide another. NULL: no limit. */
+static struct evb_log_recent *budget_of(struct evb_log *log, int level)
+{
+    switch (level) {
+    case EVB_LOG_TALLY:
+    case EVB_LOG_LOSS:
+        return NULL;
+    case EVBUS_LOG_ERROR:
+        return &log->errors;
+    case EVB_LOG_GAP:
+        return &log->gaps;
+    case EVB_LOG_OUTAGE:
+        return &log->outages;
+    case EVB_LOG_STATE:
+        return &log->states;
+    default:
+        return &log->warnings;
+    }
+}
+
+static void remember_line(struct evb_log_recent *recent, uint64_t hash)
+{
+    unsigned slot = atomic_fetch_add(&recent->count, 1) % EVB_LOG_BURST;
+    recent->lines[slot].hash = hash;
+    recent->lines[slot].until_ms = evb_clock_mono_ms() + REPEAT_MS;
+}
+
+/* False: standard error has had this line lately, or too many others of its kind. */
+static bool admit_line(struct evb_log_recent *recent, const char *line)
 {
     uint64_t hash = hash_wording(line);
     int64_t now_ms = evb_clock_mono_ms();
     for (int i = 0; i < EVB_LOG_BURST; i++)
         if (recent->lines[i].hash == hash && now_ms < recent->lines[i].until_ms)
             return false;
-    int64_t cost_ms = level == EVB_LOG_OUTAGE ? 0 : PACE_MS;
-    int64_t paid_ms = evb_max(atomic_load(&recent->paid_ms), now_ms) + cost_ms;
+    int64_t paid_ms = evb_max(atomic_load(&recent->paid_ms), now_ms) + PACE_MS;
     if (paid_ms - now_ms > (int64_t)EVB_LOG_BURST * PACE_MS)
         return false;
-    unsigned slot = atomic_fetch_add(&recent->count, 1) % EVB_LOG_BURST;
     recent->paid_ms = paid_ms;
-    recent->lines[slot].hash = hash;
-    recent->lines[slot].until_ms = now_ms + REPEAT_MS;
+    remember_line(recent, hash);
     return true;
+}
+
+/* Replaces the deferred line. NULL: there is none. */
+static void defer_line(struct evb_log_deferred *deferred, const char *line)
+{
+    if (atomic_exchange(&deferred->is_busy, true))
+        return; /* another thread is ending the process */
+    if (line)
+        memcpy(deferred->line, line, strlen(line) + 1);
+    atomic_store(&deferred->is_set, line != NULL);
+    atomic_store(&deferred->is_busy, false);
 }
 
 static void write_line(struct evb_log *log, int level, const char *line)
 {
     char text[EVB_LOG_LINE + 16];
-    bool is_limited = level != EVB_LOG_TALLY && level != EVB_LOG_LOSS;
-    if (evb_log_is_unchosen(log) && (!is_limited || admit_line(&log->recent, level, line)))
+    struct evb_log_recent *recent = budget_of(log, level);
+    if (!evb_log_is_unchosen(log))
+        return;
+    bool is_admitted = !recent || admit_line(recent, line);
+    if (level == EVB_LOG_OUTAGE)
+        defer_line(&log->deferred, is_admitted ? NULL : line);
+    if (is_admitted)
         evb_last_resort_write(text, (size_t)snprintf(text, sizeof text, "libevbus: %s\n", line));
+}
+
+/* Writes nothing if the last line about the connection says the same. */
+static void write_deferred(struct evb_log *log)
+{
+    struct evb_log_deferred *deferred = &log->deferred;
+    if (atomic_exchange(&deferred->is_busy, true))
+        return;
+    uint64_t hash = hash_wording(deferred->line);
+    unsigned last = (atomic_load(&log->outages.count) - 1) % EVB_LOG_BURST;
+    if (atomic_exchange(&deferred->is_set, false) && hash != log->outages.lines[last].hash) {
+        remember_line(&log->outages, hash);
+        write_line(log, EVB_LOG_TALLY, deferred->line);
+    }
+    atomic_store(&deferred->is_busy, false);
+}
+
+static void release_early(struct evb_log *log)
+{
+    atomic_store(&log->is_released, true);
+    for (int i = 0; log->early && i < EVB_LOG_EARLY; i++) {
+        int level = atomic_exchange(&log->early->slots[i].held, 0);
+        if (level)
+            write_line(log, level, log->early->slots[i].line);
+    }
 }
 
 /* False: it was not kept, because the slots are used up or have been replayed meanwhile. */
@@ -184,7 +248,7 @@ void evb_log(struct evb_log *log, int level, const char *format, ...)
     bool waits = writes && level != EVB_LOG_LOSS;
     bool is_kept = early && keep_line(log->early, public_level, waits ? level : 0, line);
     if (waits && (!is_kept || atomic_load(&log->is_released)))
-        evb_log_release(log);
+        release_early(log);
     if (writes && !(waits && is_kept))
         write_line(log, level, line);
     if (!is_kept)
@@ -218,12 +282,13 @@ void evb_log_last_resort(struct evb_log *log, const char *format, ...)
 
 void evb_log_release(struct evb_log *log)
 {
-    atomic_store(&log->is_released, true);
-    for (int i = 0; log->early && i < EVB_LOG_EARLY; i++) {
-        int level = atomic_exchange(&log->early->slots[i].held, 0);
-        if (level)
-            write_line(log, level, log->early->slots[i].line);
-    }
+    release_early(log);
+    write_deferred(log);
+}
+
+bool evb_log_has_deferred(struct evb_log *log)
+{
+    return atomic_load(&log->deferred.is_set);
 }
 
 void evb_log_withdraw_outage(struct evb_log *log)

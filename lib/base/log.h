@@ -17,9 +17,11 @@ enum { EVB_LOG_LINE = 1024, EVB_LOG_EARLY = 8, EVB_LOG_BURST = 16 };
 /* Levels for evb_log() that are EVBUS_LOG_WARNING in a log, and differ only on standard error. */
 enum {
     EVB_LOG_ROUTINE = EVBUS_LOG_WARNING | 0x10, /* a healthy program can cause it: not written */
-    EVB_LOG_OUTAGE = EVBUS_LOG_WARNING | 0x20,  /* see evb_log_withdraw_outage() */
+    EVB_LOG_OUTAGE = EVBUS_LOG_WARNING | 0x20,  /* the connection is down, or up again; loop only */
     EVB_LOG_TALLY = EVBUS_LOG_WARNING | 0x30,   /* never omitted: the caller limits its rate */
-    EVB_LOG_LOSS = EVBUS_LOG_WARNING | 0x40     /* likewise, and written without delay */
+    EVB_LOG_LOSS = EVBUS_LOG_WARNING | 0x40,    /* likewise, and written without delay */
+    EVB_LOG_GAP = EVBUS_LOG_WARNING | 0x50,     /* a loss whose rate the caller does not limit */
+    EVB_LOG_STATE = EVBUS_LOG_WARNING | 0x60    /* of a side connection, or of the server */
 };
 
 /* The first lines of a log that has no target yet. All zero: empty. */
@@ -32,7 +34,8 @@ struct evb_log_early {
     } slots[EVB_LOG_EARLY];
 };
 
-/* The latest lines on standard error. Racing threads can at worst write a line too many. */
+/* The latest lines of one kind on standard error. Racing threads can at worst write a line too
+ * many. */
 struct evb_log_recent {
     atomic_uint count;
     _Atomic int64_t paid_ms; /* monotonic: when the budget is full again */
@@ -42,11 +45,19 @@ struct evb_log_recent {
     } lines[EVB_LOG_BURST];
 };
 
+/* The last line of EVB_LOG_OUTAGE, if the rate limit has kept it off standard error. */
+struct evb_log_deferred {
+    atomic_bool is_busy; /* the thread that sets it owns `line` */
+    atomic_bool is_set;
+    char line[EVB_LOG_LINE];
+};
+
 struct evb_log {
     _Atomic int level;
     struct evb_log_target *_Atomic target;
     atomic_bool is_released; /* see evb_log_release() */
-    struct evb_log_recent recent;
+    struct evb_log_recent errors, gaps, outages, states, warnings;
+    struct evb_log_deferred deferred;
     /* fixed after init */
     int setting;                 /* what level -1 means */
     bool configured;             /* log.stderr is given, or log.level excludes warnings */
@@ -71,8 +82,10 @@ bool evb_log_is_unchosen(struct evb_log *log); /* the program has made no choice
 void evb_log_last_resort(struct evb_log *log, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Programs set their log after opening, so the early lines reach standard error only with this
- * call, or when a warning finds no free slot. Later ones are written at once. */
+ * call, or when a warning finds no free slot. Later ones are written at once. Also writes the
+ * deferred line. */
 void evb_log_release(struct evb_log *log);
+bool evb_log_has_deferred(struct evb_log *log);
 /* Keeps the lines of EVB_LOG_OUTAGE that are not yet released off standard error. */
 void evb_log_withdraw_outage(struct evb_log *log);
 /* How often a line that sums up repeated events is due. */

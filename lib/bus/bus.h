@@ -176,7 +176,7 @@ struct evbus {
     int features; /* how many of them were opened */
 
     struct evb_job start_job;
-    struct evb_timer start_timer; /* without a log: when the first warnings are due */
+    struct evb_timer start_timer; /* without a log: when delayed warnings are due */
     struct evb_job free_job;      /* of evbus_free(); posted again when every worker has left */
     evbus_sub **ended;            /* fixed once CLOSED: the subscriptions there were (refs) */
     size_t ended_count;
@@ -196,6 +196,8 @@ struct evbus {
     struct evb_closing closing;
     int64_t untold_from_us, untold_to_us; /* gaps for which there was no memory; 0: none */
     bool warned_of_eviction;
+    bool warned_of_no_connection;
+    int64_t oversized_ms;    /* when the gap of an oversized event was last logged */
     int64_t watch_at_ms;     /* monotonic: when evb_bus_watch() is due; 0: never called */
     struct evb_job exit_job; /* of evb_bus_exit() */
     int64_t complained_ms;   /* when the last bad frame was logged */

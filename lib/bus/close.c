@@ -435,7 +435,7 @@ static bool has_master(struct evbus *bus)
     if (evb_clock_mono_ms() < bus->closing.master_until_ms)
         return false;
     if (redis->role.demoted)
-        evb_log(&bus->log, EVBUS_LOG_WARNING,
+        evb_log(&bus->log, EVB_LOG_GAP,
                 "closing during a failover: the new master may lack up to %lld acknowledged "
                 "events; with outbox.file, the next process would resend them",
                 (long long)atomic_load(&redis->outbox.window.events));

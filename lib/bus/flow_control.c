@@ -47,8 +47,9 @@ static void report(evbus_sub *sub, enum evb_flow_loss loss)
         flow->unreported[loss] = 0;
     pthread_mutex_unlock(&sub->lock);
     if (is_due)
-        evb_log(&bus->log, EVBUS_LOG_WARNING, "%s: %lld %s %s", sub->entry->pattern, count,
-                evb_plural(count, "event", "events"), texts[loss]);
+        evb_log(&bus->log, loss == EVB_FLOW_TOO_MUCH ? EVB_LOG_GAP : EVBUS_LOG_WARNING,
+                "%s: %lld %s %s", sub->entry->pattern, count, evb_plural(count, "event", "events"),
+                texts[loss]);
 }
 
 /* An open batch would keep the outbox from emptying until batch.interval has passed. */

@@ -188,7 +188,7 @@ static void drop_repeat(struct evb_partition *part, evbus_event *event, unsigned
     struct evbus *bus = part->bus;
     evb_count(&bus->metrics, EVB_COUNT_duplicates, 1);
     if (event->seq && part->seen.run == REPEATS_TOLD && !(how & EVB_FROM_HISTORY))
-        evb_log(&bus->log, EVBUS_LOG_WARNING,
+        evb_log(&bus->log, EVB_LOG_GAP,
                 "%d events of node %s in a row were duplicates and were dropped", REPEATS_TOLD,
                 event->node.ptr);
     evbus_event_unref(event);

@@ -64,7 +64,10 @@ static void count_gap(struct evbus *bus, int64_t from_us, int64_t to_us, const s
     evb_count_cause(&bus->metrics, EVB_CAUSES_GAP, gap->cause, 1);
     if (gap->count > 0)
         evb_count_cause(&bus->metrics, EVB_CAUSES_MISSED, gap->cause, gap->count);
-    evb_log(&bus->log, EVBUS_LOG_WARNING, "events of %s from %s to %s may be missing: %s",
+    if (gap->cause == EVB_LOSS_TOO_LARGE && /* each such event is a gap of its own */
+        !evb_log_due(&bus->oversized_ms, evb_log_tally_ms(&bus->log)))
+        return;
+    evb_log(&bus->log, EVB_LOG_GAP, "events of %s from %s to %s may be missing: %s",
             gap->pattern ? gap->pattern : "other processes", from, to, gap->reason);
 }
 

@@ -260,9 +260,8 @@ static void report(const struct restore *restore, const char *path)
                 path, restore->moved,
                 evb_plural((int64_t)restore->moved, "event was", "events were"));
     if (restore->unreadable)
-        evb_log(log, EVBUS_LOG_WARNING,
-                "%s: %zu %s damaged and cannot be sent: the type is unknown", path,
-                restore->unreadable,
+        evb_log(log, EVB_LOG_GAP, "%s: %zu %s damaged and cannot be sent: the type is unknown",
+                path, restore->unreadable,
                 evb_plural((int64_t)restore->unreadable, "event is", "events are"));
 }
 

@@ -209,7 +209,7 @@ static void note_problem(struct later_part *later, const struct evb_reply *reply
     memcpy(later->cursor, cursor->text, cursor->length + 1);
     if (!reply->item[REPLY_PROBLEM]->length || !evb_log_due(&later->warned_ms, LEASE_MS))
         return;
-    evb_log(&later->part->bus->log, EVBUS_LOG_WARNING,
+    evb_log(&later->part->bus->log, EVB_LOG_GAP,
             "Redis refused all or part of a scheduled event on %s (see evbus_acl(7))",
             reply->item[REPLY_PROBLEM]->text);
 }

@@ -179,9 +179,8 @@ static void skip_call(struct attempts *attempts, struct evb_call *call)
     struct evb_retrier *retrier = attempts->retrier;
     const char *id = evbus_event_id(attempts->event);
     call->is_skipped = true;
-    evb_log(retrier->log, EVBUS_LOG_WARNING,
-            "event %s of type %s is skipped at an operator's request", id,
-            attempts->event->type.ptr);
+    evb_log(retrier->log, EVB_LOG_GAP, "event %s of type %s is skipped at an operator's request",
+            id, attempts->event->type.ptr);
     pthread_mutex_lock(&retrier->lock);
     retrier->skipped = evb_hash(id, strlen(id));
     evb_list_remove(&attempts->failing);

@@ -530,7 +530,7 @@ static void warn_of_missing(const struct evb_grouped *grouped)
     size_t missing = count_all_missing(&grouped->types, &grouped->next, &key);
     size_t head = strlen(key_of(grouped)) + 1;
     if (missing)
-        evb_log(grouped->hooks.lacks->log, EVBUS_LOG_WARNING,
+        evb_log(grouped->hooks.lacks->log, EVB_LOG_GAP,
                 "redis: the server no longer has group %.*s (missing groups: %zu): it lost data, "
                 "or the group was removed. Running members recreate their group; a group without "
                 "any misses all events until one starts",
@@ -543,7 +543,7 @@ static void warn_of_absent_members(struct evb_grouped *grouped)
     size_t missing = count_all_missing(&grouped->lost, &grouped->types, &key);
     size_t head = strlen(key_of(grouped)) + 1;
     if (missing)
-        evb_log(grouped->hooks.lacks->log, EVBUS_LOG_WARNING,
+        evb_log(grouped->hooks.lacks->log, EVB_LOG_GAP,
                 "redis: no member has recreated the lost group %.*s (such groups: %zu), so it "
                 "misses all events: start one",
                 (int)(key.length - head), key.ptr + head, missing);

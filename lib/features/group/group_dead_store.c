@@ -187,7 +187,7 @@ static void on_buried(const struct evb_reply *reply, void *user)
     } else if (evb_reply_fits(reply, "[:$]")) {
         report_drops(bus, reply->item[0]->integer, false);
         if (reply->item[1]->length)
-            evb_log(&bus->log, EVBUS_LOG_WARNING,
+            evb_log(&bus->log, EVB_LOG_GAP,
                     "%s: the dead letter is stored, but the history or a group lacks it: %.200s",
                     call->letter->type.ptr, reply->item[1]->text);
         finish(call, 0);

@@ -134,7 +134,7 @@ void evb_stream_lacks(struct evb_stream *stream, const char *error)
     if (stream->told)
         return;
     stream->told = true;
-    evb_log(stream->log, EVBUS_LOG_WARNING,
+    evb_log(stream->log, EVB_LOG_STATE,
             "redis: no history: %s%s: what other processes miss during an outage cannot be "
             "recovered (history.enabled=no silences this warning)",
             error,
@@ -170,9 +170,9 @@ void evb_stream_set_full(struct evb_stream *stream, bool full)
     if (atomic_exchange(&stream->full, full) == full)
         return;
     if (full)
-        evb_log(stream->log, EVBUS_LOG_WARNING, "redis: " EVB_FULL_TEXT);
+        evb_log(stream->log, EVB_LOG_STATE, "redis: " EVB_FULL_TEXT);
     else
-        evb_log(stream->log, EVBUS_LOG_WARNING, "redis: Redis has free memory again");
+        evb_log(stream->log, EVB_LOG_STATE, "redis: Redis has free memory again");
 }
 
 bool evb_stream_is_blocked(const struct evb_stream *stream)

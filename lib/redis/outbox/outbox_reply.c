@@ -88,8 +88,7 @@ static void note_refusal(struct evb_outbox *outbox, const struct evb_item *item,
 static void complain(struct evb_outbox *outbox)
 {
     if (outbox->log && evb_log_due(&outbox->complained_ms, 1000))
-        evb_log(outbox->log, EVBUS_LOG_WARNING, "redis: events wait to be resent: %s",
-                outbox->refusal);
+        evb_log(outbox->log, EVB_LOG_STATE, "redis: events wait to be resent: %s", outbox->refusal);
 }
 
 static void fail(struct evb_outbox *outbox, struct evb_item *item, const char *refusal)

@@ -130,12 +130,12 @@ static void report_damage(const struct evb_ring *ring, struct evb_log *log)
 {
     const uint64_t whole = EVB_RING_START + ring->header.room;
     if (ring->length && ring->length < whole)
-        evb_log(log, EVBUS_LOG_WARNING,
+        evb_log(log, EVB_LOG_GAP,
                 "%s: the file is truncated to %" PRIu64 " of %" PRIu64
                 " bytes: any events in the rest are lost",
                 ring->file.path, ring->length, whole);
     if (ring->scan.damaged)
-        evb_log(log, EVBUS_LOG_WARNING,
+        evb_log(log, EVB_LOG_GAP,
                 "%s: about %" PRIu64 " %s damaged and cannot be sent, %" PRIu64
                 " intact: outbox.sync=always protects against power failures",
                 ring->file.path, ring->scan.damaged,

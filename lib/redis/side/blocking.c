@@ -12,8 +12,7 @@ static void on_ready(void *user)
     blocking->conn.link.gate.max_depth = STREAMS_DEPTH;
     blocking->state = EVB_BLOCKING_IDLE;
     if (blocking->failure[0])
-        evb_log(blocking->conn.client->log, EVBUS_LOG_WARNING,
-                "redis: the group connection is open");
+        evb_log(blocking->conn.client->log, EVB_LOG_STATE, "redis: the group connection is open");
     blocking->failure[0] = '\0';
     blocking->hooks->up(blocking->user);
 }
@@ -46,7 +45,7 @@ static void on_down(int error, const char *why, void *user)
     char text[sizeof label + EVB_FAULT_TEXT];
     snprintf(text, sizeof text, "%s%s", strstr(why, label) ? "" : label, why);
     bool opening = blocking->state == EVB_BLOCKING_OPENING;
-    evb_client_report(client, opening && !blocking->failure[0] ? EVBUS_LOG_WARNING : EVBUS_LOG_INFO,
+    evb_client_report(client, opening && !blocking->failure[0] ? EVB_LOG_STATE : EVBUS_LOG_INFO,
                       error, text);
     if (opening)
         snprintf(blocking->failure, sizeof blocking->failure, "%.*s",
