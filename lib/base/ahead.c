@@ -263,7 +263,9 @@ int evbus_clock_advance(int64_t ms, void (*moved)(void *user), void *user)
     if (moved)
         moved(user);
     int next_ms = turn_loops(), rc = next_ms < 0 ? next_ms : rest_workers();
-    return rc > 0 ? turn_loops() /* what they have published */ : rc < 0 ? rc : next_ms;
+    if (rc < 0)
+        return rc;
+    return rc > 0 ? turn_loops() /* what they have published */ : next_ms;
 }
 
 struct evb_consumers evb_ahead_inspect(void)

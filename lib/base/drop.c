@@ -1,5 +1,6 @@
 /* drop.c - counts dropped events, and passes them on for reporting. Any thread. */
 #include "base/drop.h"
+#include "base/minmax.h"
 #include "base/way.h"
 #include <evbus.h>
 #include <string.h>
@@ -54,8 +55,8 @@ void evb_lost_types_add(struct evb_lost_types *all, const char *pattern, size_t 
     if (length == 0 || length >= EVB_LOST_TYPE_TEXT)
         return;
     struct evb_lost_type *type = entry_for(all, pattern, length);
-    type->first_ms = first_ms < type->first_ms ? first_ms : type->first_ms;
-    type->last_ms = last_ms > type->last_ms ? last_ms : type->last_ms;
+    type->first_ms = evb_min(first_ms, type->first_ms);
+    type->last_ms = evb_max(last_ms, type->last_ms);
     type->local = type->local && local;
     type->sent = false;
 }

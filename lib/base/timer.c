@@ -13,7 +13,7 @@ enum { LATE_MS = 10 }; /* a shorter delay is the usual imprecision of timers */
 static int64_t extension_ms(const struct evb_timer *timer)
 {
     int64_t late_ms = timer->grace_ms ? evb_clock_mono_ms() - timer->at_ms : 0;
-    return late_ms < LATE_MS ? 0 : late_ms < timer->grace_ms ? late_ms : timer->grace_ms;
+    return late_ms < LATE_MS ? 0 : evb_min(late_ms, timer->grace_ms);
 }
 
 static void on_event(evutil_socket_t fd, short what, void *arg)
@@ -58,7 +58,7 @@ void evb_timer_fini(struct evb_timer *timer)
 
 void evb_timer_set(struct evb_timer *timer, int64_t ms)
 {
-    ms = ms > 0 ? ms : 0;
+    ms = evb_max(ms, 0);
     timer->at_ms = evb_clock_mono_ms() + ms;
     timer->grace_ms = 0;
     evb_loop_arm(timer->loop, timer->event, ms);
@@ -72,7 +72,7 @@ void evb_timer_set_timeout(struct evb_timer *timer, int64_t ms)
 
 void evb_timer_within(struct evb_timer *timer, int64_t ms)
 {
-    if (!timer->at_ms || timer->at_ms > evb_clock_mono_ms() + (ms > 0 ? ms : 0))
+    if (!timer->at_ms || timer->at_ms > evb_clock_mono_ms() + evb_max(ms, 0))
         evb_timer_set(timer, ms);
 }
 
@@ -143,7 +143,7 @@ int evb_timer_next_ms(struct evb_loop *loop)
 {
     struct timers found = find_timers(loop, NULL, 0);
     int64_t ms = found.first ? found.first->at_ms - evb_clock_mono_ms() : INT_MAX;
-    return ms < 0 ? 0 : ms > INT_MAX ? INT_MAX : (int)ms;
+    return (int)evb_min(evb_max(ms, 0), INT_MAX);
 }
 
 int64_t evb_timer_next_work_ms(struct evb_loop *loop)
@@ -203,7 +203,7 @@ int64_t evb_backoff_retry_ms(int64_t first_ms, int attempt)
     int64_t ms = first_ms;
     for (int i = 1; i < attempt && ms > 0 && ms < LONGEST_MS; i++)
         ms *= 2;
-    return ms < LONGEST_MS ? ms : LONGEST_MS;
+    return evb_min(ms, LONGEST_MS);
 }
 
 int64_t evb_backoff_add_jitter(int64_t ms)

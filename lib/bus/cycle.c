@@ -50,7 +50,10 @@ EVB_NOINLINE void evb_cycle_note(struct evbus *bus, struct evb_thread *thread,
     unsigned calls = evb_thread_published(thread);
     struct evb_trigger handled;
     bool is_caused = evb_trigger_find(thread, bus, event, &handled);
-    thread->until_sample = calls >= FIRST_EVENTS ? SAMPLE_EVERY : is_caused ? 1 : UNCAUSED_EVERY;
+    if (calls >= FIRST_EVENTS)
+        thread->until_sample = SAMPLE_EVERY;
+    else
+        thread->until_sample = is_caused ? 1 : UNCAUSED_EVERY;
     thread->sample_at = calls + (unsigned)thread->until_sample;
     if (!is_caused || event->schedule == EVB_SCHEDULE_LATER)
         return;

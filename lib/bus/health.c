@@ -146,7 +146,9 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
     } else if (evb_spool_fault(bus->spool, reason) == 0) {
         snprintf(reason, EVB_REASON_TEXT, "%s", of_sub);
     }
-    return !reason[0] ? "healthy" : evbus_ready(bus) ? "degraded" : "unhealthy";
+    if (!reason[0])
+        return "healthy";
+    return evbus_ready(bus) ? "degraded" : "unhealthy";
 }
 
 /* A bus with very many subscriptions samples them less often. */

@@ -1,6 +1,7 @@
 /* own_writes.c - calls that wait for their bus's earlier events. Loop only. */
 #include "bus/own_writes.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/pool.h"
 
 enum { QUERY_WAIT_MS = 1000 }; /* a full Redis may never accept the events */
@@ -51,7 +52,7 @@ static bool start_timer(struct evb_own_writes *writes)
     if (left_ms <= 0 ||
         evb_timer_init(&writes->timer, &writes->first->bus->loop, remove_marks, writes) != 0)
         return false;
-    evb_timer_set(&writes->timer, left_ms < QUERY_WAIT_MS ? left_ms : QUERY_WAIT_MS);
+    evb_timer_set(&writes->timer, evb_min(left_ms, QUERY_WAIT_MS));
     return true;
 }
 

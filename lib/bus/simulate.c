@@ -7,6 +7,7 @@
  */
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "base/thread.h"
 #include "base/wait.h"
 #include "bus/simulate_bus.h"
@@ -109,8 +110,8 @@ static int renew(int64_t skip_ms)
 static int64_t prepare_skip(int64_t left_ms)
 {
     int64_t ms = idle_ms();
-    ms = (ms < left_ms ? ms : left_ms) - MARGIN_MS;
-    ms = ms < MAX_SKIP_MS ? ms : MAX_SKIP_MS;
+    ms = evb_min(ms, left_ms) - MARGIN_MS;
+    ms = evb_min(ms, MAX_SKIP_MS);
     if (ms < MIN_SKIP_MS)
         return 0;
     int rc = renew(ms);

@@ -2,6 +2,7 @@
 #include "bus/watchdog.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "local/explicit.h"
 #include "local/queue.h"
 #include <stdio.h>
@@ -71,7 +72,7 @@ static int64_t update_stall(struct evb_watch *watch, const struct sample *sample
     }
     watch->finished = sample->finished;
     int64_t ms = is_busy ? sample->now_ms - watch->since_ms : 0;
-    return ms > sample->blocking_ms ? ms : sample->blocking_ms;
+    return evb_max(ms, sample->blocking_ms);
 }
 
 /* Returns the events per second if the subscription has just fallen far behind, and otherwise

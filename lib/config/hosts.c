@@ -42,7 +42,8 @@ static bool port_read(const char *text, const char *end, int *port)
 static bool is_host(const char *text, size_t length)
 {
     const char *zone = memchr(text, '%', length);
-    size_t address = memchr(text, ':', length) ? (zone ? (size_t)(zone - text) : length) : 0;
+    size_t before_zone = zone ? (size_t)(zone - text) : length;
+    size_t address = memchr(text, ':', length) ? before_zone : 0;
     if (strspn(text, "0123456789abcdefABCDEF:.") < address)
         return false;
     for (size_t i = address + (address && zone); i < length; i++)

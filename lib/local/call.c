@@ -25,10 +25,9 @@ static int call_staged(evbus_sub *sub, evbus_event *event, void *user)
     int rc = sub->extra->handler(sub, call.view ? call.view : event, user);
     evb_sub_note_return(rc);
     bool deferred = rc == EVBUS_LATER && sub->source == EVB_SOURCE_GROUP;
-    struct evb_result result = {.answer = deferred  ? EVB_ANSWER_NONE
-                                          : rc == 0 ? EVB_ANSWER_HANDLED
-                                                    : EVB_ANSWER_FAILED,
-                                .delay_ms = -1};
+    struct evb_result result = {.answer = EVB_ANSWER_NONE, .delay_ms = -1};
+    if (!deferred)
+        result.answer = rc == 0 ? EVB_ANSWER_HANDLED : EVB_ANSWER_FAILED;
     if (sub->extra->retry)
         sub->extra->retry->take_answer(&call, &result);
     evb_call_end(&call, &result);

@@ -57,9 +57,11 @@ int64_t evb_sub_withdraw(evbus_sub *sub, bool (*selects)(evbus_event *event, voi
     if (sub->deliver == EVB_DELIVER_QUEUE)
         return sub->door->withdraw(sub->queue, &which);
     pthread_mutex_lock(&sub->lock);
-    int64_t count = sub->lanes     ? evb_lanes_withdraw(sub->lanes, &which)
-                    : sub->backlog ? backlog_withdraw(sub->backlog, &which)
-                                   : 0;
+    int64_t count = 0;
+    if (sub->lanes)
+        count = evb_lanes_withdraw(sub->lanes, &which);
+    else if (sub->backlog)
+        count = backlog_withdraw(sub->backlog, &which);
     pthread_mutex_unlock(&sub->lock);
     evb_sub_held_less(sub);
     return count;

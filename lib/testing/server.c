@@ -1,5 +1,6 @@
 /* server.c - see server.h. The server thread holds the lock except while it polls. */
 #include "testing/server.h"
+#include "base/minmax.h"
 #include "base/platform_fd.h"
 #include "testing/store.h"
 #include <errno.h>
@@ -349,7 +350,7 @@ static int due_ms(const struct evb_store_server *server)
             first_us = conn->until_us;
     }
     int64_t ms = (first_us - time_us) / 1000 + 1;
-    return ms < 0 ? 0 : ms > INT_MAX ? INT_MAX : (int)ms;
+    return (int)evb_min(evb_max(ms, 0), INT_MAX);
 }
 
 static void change_state(struct evb_store_server *server)

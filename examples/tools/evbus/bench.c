@@ -48,9 +48,12 @@ static int take(void *state, int letter, char *value)
         cli_error("\"%s\" is not a number from 1 to %lld", value, (long long)most);
         return -1;
     }
-    *(letter == FLAG_EVENTS ? &bench->events
-      : letter == FLAG_SIZE ? &bench->size
-                            : &bench->rate) = number;
+    if (letter == FLAG_EVENTS)
+        bench->events = number;
+    else if (letter == FLAG_SIZE)
+        bench->size = number;
+    else
+        bench->rate = number;
     return 0;
 }
 

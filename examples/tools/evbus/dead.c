@@ -236,7 +236,8 @@ static void settle(const struct cli *cli, const struct dead *dead, const evbus_e
         return;
     }
     *(rc ? &tally->done : &tally->before) += 1;
-    print_result(cli, letter, !rc ? "settled before" : tally->back ? "retried" : "dropped");
+    const char *action = tally->back ? "retried" : "dropped";
+    print_result(cli, letter, rc ? action : "settled before");
 }
 
 /* Oldest first. False: the command must stop. */

@@ -204,7 +204,8 @@ static int execute(struct cli *cli, const struct cli_command *command, int argc,
         return status;
     cli->inspects = cli->count == 0;
     evbus *bus = cli_open(cli);
-    status = bus ? cli_connect(bus, wait_ms ? wait_ms : CONNECT_MS) : cli->status;
+    int connect_ms = wait_ms ? wait_ms : CONNECT_MS;
+    status = bus ? cli_connect(bus, connect_ms) : cli->status;
     if (status == CLI_OK && cli->count == 3)
         status = skip_event(cli, bus, cli->words[1], cli->words[2], wait_ms ? wait_ms : SKIP_MS);
     else if (status == CLI_OK && cli->count)

@@ -60,7 +60,9 @@ static bool is_set(json_t *group, const char *key)
 
 static const char *state_of(json_t *group)
 {
-    return is_set(group, "paused") ? "paused" : is_set(group, "copying") ? "copying" : "active";
+    if (is_set(group, "paused"))
+        return "paused";
+    return is_set(group, "copying") ? "copying" : "active";
 }
 
 static void print_age_and_loss(json_t *group)
@@ -185,7 +187,9 @@ static int run(struct cli *cli, int argc, char **argv)
     if (groups.yes)
         return cli_usage("groups", "--yes applies only to purge TYPE GROUP and delete TYPE GROUP");
     evbus *bus = cli_open(cli);
-    int status = bus ? ask(cli, bus, groups.wait_ms ? groups.wait_ms : 5000) : cli->status;
+    if (!bus)
+        return cli->status;
+    int status = ask(cli, bus, groups.wait_ms ? groups.wait_ms : 5000);
     evbus_free(bus);
     return status;
 }

@@ -86,7 +86,8 @@ int groups_control(struct cli *cli, int64_t wait_ms, bool yes)
         return status;
     cli->inspects = false;
     evbus *bus = cli_open(cli);
-    status = bus ? cli_connect(bus, wait_ms ? wait_ms : CONNECT_MS) : cli->status;
+    int64_t connect_ms = wait_ms ? wait_ms : CONNECT_MS;
+    status = bus ? cli_connect(bus, connect_ms) : cli->status;
     if (!wait_ms)
         wait_ms = verb->run == evbus_group_purge ? PURGE_MS : CONNECT_MS;
     if (status == CLI_OK)

@@ -384,7 +384,10 @@ static int run(struct cli *cli, int argc, char **argv)
     int status = check(cli, &jobs, verb);
     if (status != CLI_OK)
         return status;
-    jobs.limit = jobs.limit > INT32_MAX ? INT32_MAX : jobs.limit ? jobs.limit : LIMIT;
+    if (jobs.limit == 0)
+        jobs.limit = LIMIT;
+    else if (jobs.limit > INT32_MAX)
+        jobs.limit = INT32_MAX;
     cli->inspects = strcmp(verb, "list") == 0;
     jobs.bus = cli_open(cli);
     status = jobs.bus ? go(&jobs, verb) : cli->status;

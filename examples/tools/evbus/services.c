@@ -226,8 +226,12 @@ static int list_once(struct services *services, evbus *bus)
         cli_error("out of memory");
         return CLI_ERROR;
     }
-    if (services->watch && !services->cli->json)
-        fputs(isatty(STDOUT_FILENO) ? "\033[H\033[2J" : services->lists++ ? "\n" : "", stdout);
+    if (services->watch && !services->cli->json) {
+        if (isatty(STDOUT_FILENO))
+            fputs("\033[H\033[2J", stdout);
+        else if (services->lists++)
+            fputs("\n", stdout);
+    }
     int status = print_list(services, list);
     if (!services->cli->json)
         report_groups(services, bus, list);

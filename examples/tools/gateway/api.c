@@ -168,7 +168,11 @@ static void publish(struct request *request, json_t *body)
         request_refuse_error(request, evbus_last_code(), evbus_last_error());
         return;
     }
-    int target = local_only ? EVBUS_LOCAL_ONLY : redis_only ? EVBUS_REDIS_ONLY : 0;
+    int target = 0;
+    if (local_only)
+        target = EVBUS_LOCAL_ONLY;
+    else if (redis_only)
+        target = EVBUS_REDIS_ONLY;
     evbus_event_set_input(event, NULL); /* events that this thread holds are not its cause */
     bool confirm;
     correlation_set_id(request, event);
@@ -187,7 +191,9 @@ static json_t *load_with_short_numbers(const char *text, size_t length, json_err
     size_t used = 0;
     for (const char *at = text; copy && at < text + length;) {
         size_t digits = strspn(at, "0123456789");
-        size_t kept = *at == '"' ? (size_t)(member_skip_string(at) - at) : digits > 1 ? 2 : 1;
+        size_t kept = digits > 1 ? 2 : 1;
+        if (*at == '"')
+            kept = (size_t)(member_skip_string(at) - at);
         memcpy(copy + used, at, kept);
         used += kept;
         at += digits ? digits : kept;

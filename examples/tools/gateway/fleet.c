@@ -293,7 +293,9 @@ static int64_t share_ms(const struct result *result)
 {
     int64_t ms =
         result->kind == FLEET_SERVICES ? 0 : SHARE_FACTOR * (now_ms() - result->started_ms);
-    return ms < SHARE_MS ? SHARE_MS : ms > SHARE_MAX_MS ? SHARE_MAX_MS : ms;
+    if (ms < SHARE_MS)
+        return SHARE_MS;
+    return ms > SHARE_MAX_MS ? SHARE_MAX_MS : ms;
 }
 
 static void notify(struct waiter *waiter, const struct result *result, const struct job *query)

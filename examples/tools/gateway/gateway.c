@@ -63,7 +63,9 @@ void job_on_text(const char *text, int error, void *user)
 {
     struct job *job = user;
     job->text = text ? strdup(text) : NULL;
-    job->error = error ? error : text && !job->text ? EVBUS_ENOMEM : 0;
+    job->error = error;
+    if (!error && text && !job->text)
+        job->error = EVBUS_ENOMEM;
     if (job->error)
         snprintf(job->reason, sizeof job->reason, "%s", error ? evbus_last_error() : "no memory");
     gateway_post(job->gateway, job);

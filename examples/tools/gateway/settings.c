@@ -268,7 +268,9 @@ static int parse_option(struct settings *settings, char **words)
         argument_mask_pair(value);
     else if (strcmp(option->value, "URL") == 0)
         argument_mask(option->name, value);
-    return taken ? (equals ? 1 : 2) : 0;
+    if (!taken)
+        return 0;
+    return equals ? 1 : 2;
 }
 
 bool settings_is_loopback(const char *address)

@@ -124,9 +124,13 @@ static struct evb_admin *control_new(evbus *bus, const char *text, const char *f
     struct evb_job_ref ref;
     if (evb_bus_check(bus, false) != 0 || evb_job_ref_read(&ref, text, function) != 0)
         return NULL;
-    struct evb_admin *call = ref.letter ? evb_dead_settle_new(bus, ref.type, ref.letter, runs)
-                             : ref.group || runs ? script_call_new(bus, &ref, runs)
-                                                 : evb_cancel_new(bus, ref.type, ref.id);
+    struct evb_admin *call;
+    if (ref.letter)
+        call = evb_dead_settle_new(bus, ref.type, ref.letter, runs);
+    else if (ref.group || runs)
+        call = script_call_new(bus, &ref, runs);
+    else
+        call = evb_cancel_new(bus, ref.type, ref.id);
     evb_job_ref_fini(&ref);
     return call;
 }

@@ -122,12 +122,11 @@ int evb_job_decode(const struct evb_reply *envelope, const char *type, bool whol
         evb_buf_add(&head, envelope->text, (size_t)(end - envelope->text));
         evb_buf_text(&head, ",\"data\":null}");
     }
-    int rc =
-        head.failed
-            ? EVBUS_ENOMEM
-            : evb_codec_read(end ? head.data : envelope->text, end ? head.length : envelope->length,
-                             type, type ? strlen(type) : 0, SIZE_MAX,
-                             EVB_READ_STORED | (type ? 0 : EVB_READ_TYPE), event, &why);
+    int rc = EVBUS_ENOMEM;
+    if (!head.failed)
+        rc = evb_codec_read(end ? head.data : envelope->text, end ? head.length : envelope->length,
+                            type, type ? strlen(type) : 0, SIZE_MAX,
+                            EVB_READ_STORED | (type ? 0 : EVB_READ_TYPE), event, &why);
     evb_buf_fini(&head);
     if (rc != 0)
         *event = NULL;

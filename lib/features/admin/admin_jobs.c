@@ -298,7 +298,10 @@ static int add_event(struct jobs *all, struct evb_job_row *row, const struct evb
     if (rc == 0 && !event)
         rc = evb_job_decode(envelope, type, false, &event);
     row->correlation = event ? evbus_event_correlation(event) : NULL;
-    row->type = event ? evbus_event_type(event) : type ? type : row->group_type;
+    if (event)
+        row->type = evbus_event_type(event);
+    else
+        row->type = type ? type : row->group_type;
     row->id = event ? evbus_event_id(event) : NULL;
     row->time = event ? evbus_event_timestamp(event) : NULL;
     struct evb_query query = all->query;

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "features/claim/claim_event.h"
 #include "local/follow_up.h"
 #include <stdio.h>
@@ -671,7 +672,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name)
     evb_prefetch_init(&claims->handling, workers > AHEAD / 2 ? 2 * workers : AHEAD,
                       EVB_PREFETCH_MOST, INT64_MAX);
     claims->asking = claims->handling;
-    claims->keep_ms = ttl_ms > history_ms ? ttl_ms : history_ms;
+    claims->keep_ms = evb_max(ttl_ms, history_ms);
     evb_claims_put_prefix(&prefix, part);
     evb_buf_printf(&prefix, "%s:", name);
     claims->prefix = evb_buf_take(&prefix);

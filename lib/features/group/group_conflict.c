@@ -11,6 +11,7 @@
 #include "base/alloc.h"
 #include "base/ascii.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "event/match.h"
 #include "features/group/group_dead_letter.h"
 #include "local/lanes.h"
@@ -230,8 +231,7 @@ static void check_peers(struct evb_group *group)
     }
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, group->name.key);
-    EVB_WORDS(&args.values, wire->consumer,
-              EVB_NUMBER(since_ms < silent_ms ? since_ms : silent_ms));
+    EVB_WORDS(&args.values, wire->consumer, EVB_NUMBER(evb_min(since_ms, silent_ms)));
     evb_group_run(group, EVB_SCRIPT_PEERS, &args, on_peers);
 }
 

@@ -1,5 +1,6 @@
 /* group_deliver.c - decodes the entries of a group and gives each to a member. Loop only. */
 #include "features/group/group_deliver.h"
+#include "base/minmax.h"
 #include "bus/deliver.h"
 #include "bus/receive.h"
 #include "event/codec.h"
@@ -24,7 +25,7 @@ int64_t evb_group_adapt(struct evb_group *group, int64_t now_us)
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
         int64_t size = evb_prefetch_update(&member->window, now_us, round_trip_us);
-        member->size = size > member->size_least ? size : member->size_least;
+        member->size = evb_max(size, member->size_least);
         evb_sub_resize(member->sub, member->size);
         total += size > member->window.least ? size : 0;
     }
@@ -38,10 +39,10 @@ static int64_t room_in_flight(const struct evb_group *group)
     int64_t room = -group->awaiting;
     EVB_LIST_EACH(&group->members, node) {
         const struct evb_member *member = evb_member_at(node);
-        int64_t most = member->size > member->window.most ? member->size : member->window.most;
+        int64_t most = evb_max(member->size, member->window.most);
         room += most > member->in_hand ? most - member->in_hand : 0;
     }
-    return room > 0 ? room : 0;
+    return evb_max(room, 0);
 }
 
 int64_t evb_group_room(struct evb_group *group)
@@ -56,9 +57,9 @@ int64_t evb_group_room(struct evb_group *group)
         if (limit && limit->most - atomic_load(&limit->done) - member->in_hand < left)
             left = limit->most - atomic_load(&limit->done) - member->in_hand;
         left = left > 0 ? evb_sub_room(member->sub, left) : 0;
-        room += left > 0 ? left : 0;
+        room += evb_max(left, 0);
     }
-    return room < most ? room : most;
+    return evb_min(room, most);
 }
 
 /* Picks a member with room, round-robin; NULL: none has room. */

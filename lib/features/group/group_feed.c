@@ -430,7 +430,8 @@ struct evb_feed *evb_feed_new(struct evb_group *group, const char *key)
         feed->group = group;
         feed->state = evb_group_key(&group->all->wire, &group->name, "feed", NULL);
         feed->line = evb_group_key(&group->all->wire, &group->name, "line", NULL);
-        feed->option = evb_strdup(key ? key : evb_group_is_guest(group->all->bus) ? "" : "none");
+        const char *default_key = evb_group_is_guest(group->all->bus) ? "" : "none";
+        feed->option = evb_strdup(key ? key : default_key);
     }
     if (!feed || !feed->state || !feed->line || !feed->option ||
         evb_timer_init(&feed->pause, &group->all->bus->loop, on_pause_over, feed) != 0) {

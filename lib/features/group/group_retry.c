@@ -5,13 +5,14 @@
  */
 #include "features/group/group_retry.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 
 enum { LEAST_WAIT_MS = 10 }; /* retries that are due close together share a call */
 
 void evb_retry_expect(struct evb_group *group, int64_t wait_ms)
 {
     struct evb_groups *all = group->all;
-    int64_t at_ms = evb_clock_mono_ms() + (wait_ms < INT32_MAX ? wait_ms : INT32_MAX);
+    int64_t at_ms = evb_clock_mono_ms() + evb_min(wait_ms, INT32_MAX);
     if (!group->retries.at_ms || at_ms < group->retries.at_ms)
         group->retries.at_ms = at_ms;
     evb_group_wake_at(all, group->retries.at_ms);

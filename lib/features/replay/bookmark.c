@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json_write.h"
+#include "base/minmax.h"
 #include "bus/deliver.h"
 #include "bus/recover.h"
 #include "bus/subscribe.h"
@@ -121,8 +122,8 @@ static void merge_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap)
         all->reason = bookmark->reason;
         return;
     }
-    all->from_ms = gap->from_ms < all->from_ms ? gap->from_ms : all->from_ms;
-    all->to_ms = gap->to_ms > all->to_ms ? gap->to_ms : all->to_ms;
+    all->from_ms = evb_min(gap->from_ms, all->from_ms);
+    all->to_ms = evb_max(gap->to_ms, all->to_ms);
     all->count = gap->count < 0 || all->count < 0 ? -1 : all->count + gap->count;
 }
 

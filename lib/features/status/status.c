@@ -61,7 +61,7 @@ static void answer_round(void *user)
     memmove(status->requesters, status->requesters + count,
             status->requester_count * EVB_NODE_LENGTH);
     int64_t pause_ms = PAUSE_MS + PAUSE_FACTOR * (evb_clock_mono_ms() - began_ms);
-    evb_timer_set(&status->pause, pause_ms < PAUSE_MOST_MS ? pause_ms : PAUSE_MOST_MS);
+    evb_timer_set(&status->pause, evb_min(pause_ms, PAUSE_MOST_MS));
 }
 
 static void take_request(struct evb_status *status, const char *node, size_t length)

@@ -286,12 +286,13 @@ static void on_published(const struct evb_reply *reply, void *user)
         return;
     }
     const char *error = reply->kind == EVB_REPLY_ERROR ? reply->text : "unexpected reply";
-    int rc =
-        evb_reply_is_error(reply, EVB_ERROR_DENIED)
-            ? evb_fail(EVBUS_EDENIED, "%s: the user needs +%s and &%s (%.200s)", call->admin.what,
-                       call->admin.op.bus->sharded ? "spublish" : "publish", channel, error)
-            : evb_fail(evb_reply_is_error(reply, EVB_ERROR_RETRY) ? EVBUS_EAWAY : EVBUS_EREMOTE,
-                       "%s: %.200s", call->admin.what, error);
+    int rc;
+    if (evb_reply_is_error(reply, EVB_ERROR_DENIED))
+        rc = evb_fail(EVBUS_EDENIED, "%s: the user needs +%s and &%s (%.200s)", call->admin.what,
+                      call->admin.op.bus->sharded ? "spublish" : "publish", channel, error);
+    else
+        rc = evb_fail(evb_reply_is_error(reply, EVB_ERROR_RETRY) ? EVBUS_EAWAY : EVBUS_EREMOTE,
+                      "%s: %.200s", call->admin.what, error);
     evb_admin_end(&call->admin, rc);
 }
 

@@ -26,7 +26,7 @@ enum {
 /* A report with a negative number would be rejected by its reader. */
 static void write_count(struct evb_buf *out, const char *name, int64_t number)
 {
-    evb_json_integer(out, name, number > 0 ? number : 0);
+    evb_json_integer(out, name, evb_max(number, 0));
 }
 
 /* Removes what follows `start` if the text is now longer than `limit`. */
@@ -99,7 +99,9 @@ struct published {
 static int by_events(const void *left, const void *right)
 {
     const struct published *a = left, *b = right;
-    return a->events != b->events ? (a->events < b->events ? 1 : -1) : strcmp(a->type, b->type);
+    if (a->events != b->events)
+        return a->events < b->events ? 1 : -1;
+    return strcmp(a->type, b->type);
 }
 
 static void write_publishes(struct evbus *bus, struct evb_buf *out)
@@ -151,7 +153,7 @@ static void add_group(struct subscription *row, const struct evb_member *member)
     int64_t waiting = atomic_load(&member->load[EVB_GROUP_WAITING]) +
                       atomic_load(&member->load[EVB_GROUP_UNCOPIED]);
     const struct evb_feed *feed = member->of ? member->of->feed : NULL;
-    row->backlog += waiting > 0 ? waiting : 0; /* negative: not known yet */
+    row->backlog += evb_max(waiting, 0); /* negative: not known yet */
     if (feed && feed->sub) {
         row->backlog += evbus_queue_stat(feed->queue, "queued");
         row->lag_ms = evbus_sub_stat(feed->sub, "lag_ms");

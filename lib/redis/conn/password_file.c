@@ -129,7 +129,9 @@ int evb_password_file_read(struct evb_password_file *file, const char *path)
 
 const char *evb_password_file_text(const struct evb_password_file *file)
 {
-    return !file->trimmed ? "" : file->uses_whole ? file->whole : file->trimmed;
+    if (!file->trimmed)
+        return "";
+    return file->uses_whole ? file->whole : file->trimmed;
 }
 
 bool evb_password_file_refused(struct evb_password_file *file, int64_t pause_ms)

@@ -1,6 +1,7 @@
 /* server_clock.c - the server's clock, as barriers have shown it. */
 #include "redis/history/server_clock.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -8,7 +9,7 @@ enum { AGREE_MS = 100 }; /* clocks that differ by less count as equal */
 
 static int64_t clamp(int64_t value, int64_t least, int64_t most)
 {
-    return value < least ? least : value > most ? most : value;
+    return value < least ? least : evb_min(value, most);
 }
 
 /* The server read its clock between the request and the reply, and both clocks truncate. */
@@ -110,7 +111,7 @@ int64_t evb_server_clock_time_ms(const struct evb_server_clock *clock, int64_t m
     int count = count_at(clock, mono_ms);
     int64_t then_ms = least_offset_ms(&clock->samples[count ? count - 1 : 0]);
     int64_t newest_ms = least_offset_ms(&clock->samples[clock->count - 1]);
-    return mono_ms + (then_ms < newest_ms ? then_ms : newest_ms);
+    return mono_ms + evb_min(then_ms, newest_ms);
 }
 
 struct evb_position evb_server_clock_reached(const struct evb_server_clock *clock, int64_t mono_ms)
@@ -133,7 +134,7 @@ int64_t evb_server_clock_now_ms(const struct evb_server_clock *clock)
 int64_t evb_server_clock_latest_ms(const struct evb_server_clock *clock)
 {
     int64_t now_ms = evb_server_clock_now_ms(clock), peak_ms = atomic_load(&clock->peak_ms);
-    return now_ms > peak_ms ? now_ms : peak_ms;
+    return evb_max(now_ms, peak_ms);
 }
 
 int64_t evb_server_clock_ahead_ms(const struct evb_server_clock *clock)
@@ -153,5 +154,5 @@ int64_t evb_server_clock_age_ms(struct evb_server_clock *clock, struct evb_posit
     int64_t ms = clock->count ? now_ms - stored_ms(clock, at, now_ms)
                               : evb_clock_us() / 1000 - (int64_t)at.ms;
     pthread_mutex_unlock(&clock->lock);
-    return ms > 0 ? ms : 0;
+    return evb_max(ms, 0);
 }

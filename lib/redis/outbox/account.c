@@ -118,7 +118,7 @@ int64_t evb_account_share(const struct evb_account *account, size_t size)
     int64_t by_count = EVB_WHOLE_OUTBOX / account->max_events;
     int64_t by_size =
         (int64_t)((double)size / (double)account->max_bytes * (double)EVB_WHOLE_OUTBOX);
-    return by_count > by_size ? by_count : by_size;
+    return evb_max(by_count, by_size);
 }
 
 bool evb_account_admit_follow_up(struct evb_account *account, size_t size,

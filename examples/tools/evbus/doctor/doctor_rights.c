@@ -187,7 +187,11 @@ static redisReply *try_command(struct trial *trial, const struct right *right)
 {
     static const char check[] = "return redis.acl_check_cmd(unpack(ARGV)) and 1 or 0";
     const char *dry[] = {"ACL", "DRYRUN", trial->user}, *script[] = {"EVAL", check, "0"};
-    const char *const *head = trial->user[0] ? dry : right->flags & LASTING ? script : NULL;
+    const char *const *head = NULL;
+    if (trial->user[0])
+        head = dry;
+    else if (right->flags & LASTING)
+        head = script;
     return send_form(trial, head, right->command);
 }
 
