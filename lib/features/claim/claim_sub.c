@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/err_assert.h"
 #include "base/minmax.h"
 #include "features/claim/claim_event.h"
 #include "local/follow_up.h"
@@ -59,6 +60,7 @@ static bool ask(struct evb_claim *claim, enum evb_key_lease_verb verb)
 
 static void move_settling(struct evb_claim *claim, enum evb_settle_list list)
 {
+    EVB_ASSERT(claim->state == EVB_CLAIM_SETTLING);
     evb_list_remove(&claim->node);
     evb_list_push(&claim->claims->settling[list], &claim->node);
 }
@@ -133,6 +135,7 @@ static void retry_or_finish(struct evb_claim *claim)
  * the claim expires. */
 static void finish_returning(struct evb_claim *claim)
 {
+    EVB_ASSERT(claim->returned && claim->claims->returned_count > 0);
     claim->returned = false;
     claim->claims->returned_count--;
     evb_claim_move_back(claim);
@@ -395,6 +398,7 @@ static bool has_room(const struct evb_claim_sub *claims)
 {
     bool too_many_wait = claims->awaiting_count >= EVB_PREFETCH_MOST ||
                          claims->awaiting_bytes >= evb_sub_max_bytes(claims->sub);
+    EVB_ASSERT(claims->asked_count >= 0 && claims->asked_count <= claims->hand_count);
     return claims->returned_count == 0 && claims->hand_count < claims->asking.size &&
            claims->hand_count - claims->asked_count < claims->handling.size &&
            !(too_many_wait && evb_partition_is_ready(claims->part)) && !is_paused(claims);

@@ -1,5 +1,6 @@
 /* group_deliver.c - decodes the entries of a group and gives each to a member. Loop only. */
 #include "features/group/group_deliver.h"
+#include "base/err_assert.h"
 #include "base/minmax.h"
 #include "bus/deliver.h"
 #include "bus/receive.h"
@@ -104,6 +105,7 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
                  evbus_event *event)
 {
     struct evbus *bus = group->all->bus;
+    EVB_ASSERT(!hold->member && !hold->awaits);
     hold->member = member;
     hold->sub = member->sub;
     evb_sub_ref(hold->sub);

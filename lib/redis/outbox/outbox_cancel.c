@@ -1,6 +1,7 @@
 /* outbox_cancel.c - cancellations among the outbox's events. Loop only. */
 #include "redis/outbox/outbox_cancel.h"
 #include "base/clock.h"
+#include "base/err_assert.h"
 
 static struct evb_item *previous(const struct evb_item *item)
 {
@@ -33,6 +34,7 @@ static bool is_removable(const struct evb_item *item)
 static void remove_unsent(struct evb_item *item)
 {
     struct evb_outbox *outbox = item->outbox;
+    EVB_ASSERT(item->state != EVB_ITEM_REFUSED || outbox->refused > 1);
     outbox->refused -= item->state == EVB_ITEM_REFUSED;
     evb_outbox_finish(outbox, item, 0);
     evb_outbox_finish_flushes(outbox);
