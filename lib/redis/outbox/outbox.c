@@ -64,6 +64,21 @@ void evb_outbox_drop(struct evb_outbox *outbox, struct evb_item *item)
     remove_item(outbox, item);
 }
 
+/* While a master refuses writes, unstored events become older than the stored ones before them.
+ * They leave first, or they would fill the window and displace those. */
+static struct evb_item *oldest_in_window(struct evb_outbox *outbox)
+{
+    const struct evb_window *window = &outbox->window;
+    struct evb_item *first = evb_outbox_find(outbox, EVB_FIND_WINDOW);
+    if (!first->scripted || window->stored == atomic_load(&window->events))
+        return first;
+    struct evb_item *plain = evb_outbox_find(outbox, EVB_FIND_PLAIN);
+    if (plain && evb_item_is_in_window(plain) &&
+        evb_window_age_ms(window, plain) > evb_window_age_ms(window, first))
+        return plain;
+    return first;
+}
+
 void evb_outbox_trim(struct evb_outbox *outbox)
 {
     const struct evb_account *account = outbox->account;
@@ -72,9 +87,8 @@ void evb_outbox_trim(struct evb_outbox *outbox)
     int64_t bytes = (account->max_bytes - evb_account_bytes(account)) / account->outbox_count;
     int64_t held_ms = window->length_ms;
     while (atomic_load(&window->events) > 0) {
-        struct evb_item *item = evb_outbox_find(outbox, EVB_FIND_WINDOW);
-        int64_t age_ms = window->worked_ms - item->acked_ms;
-        if (age_ms <= window->length_ms) {
+        struct evb_item *item = oldest_in_window(outbox);
+        if (evb_window_age_ms(window, item) <= window->length_ms) {
             if (atomic_load(&window->events) <= events && atomic_load(&window->bytes) <= bytes)
                 break;
             held_ms = evb_clock_rough_ms() - item->accepted_ms;
@@ -82,9 +96,9 @@ void evb_outbox_trim(struct evb_outbox *outbox)
         note_discarded(outbox, item);
         evb_outbox_drop(outbox, item);
     }
-    if (window->worked_ms != window->trimmed_ms || held_ms < window->length_ms)
+    if (window->replies.worked_ms != window->trimmed_ms || held_ms < window->length_ms)
         atomic_store(&window->held_ms, held_ms < window->length_ms ? held_ms : window->length_ms);
-    window->trimmed_ms = window->worked_ms;
+    window->trimmed_ms = window->replies.worked_ms;
 }
 
 static uint64_t oldest_place(const struct evb_outbox *outbox)

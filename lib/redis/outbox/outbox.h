@@ -43,6 +43,7 @@ enum { EVB_NUMBERS_KNOWN = 65536 }; /* recent numbers; far more than an echo can
 /* Each finds the oldest item of a kind without walking the sequence again. */
 enum evb_outbox_cursor {
     EVB_FIND_WINDOW,  /* in the failover window */
+    EVB_FIND_PLAIN,   /* an event that was not sent by a script call */
     EVB_FIND_OWED,    /* not in the window */
     EVB_FIND_WRITTEN, /* valid while a reply is pending */
     EVB_FIND_QUEUED,
@@ -274,6 +275,8 @@ static inline bool evb_outbox_stops_at(enum evb_outbox_cursor cursor, const stru
     switch (cursor) {
     case EVB_FIND_WINDOW:
         return evb_item_is_in_window(item);
+    case EVB_FIND_PLAIN:
+        return !item->scripted && !item->mark;
     case EVB_FIND_OWED:
         return !evb_item_is_in_window(item);
     case EVB_FIND_WRITTEN:

@@ -1,6 +1,7 @@
-/* window.c - the clock and the size of the failover window. Loop only. */
+/* window.c - the clocks and the size of the failover window. Loop only. */
 #include "redis/outbox/window.h"
 #include "base/clock.h"
+#include "base/minmax.h"
 
 enum {
     SILENT_MS = 500, /* a longer silence advances the clock by only this much */
@@ -9,11 +10,31 @@ enum {
     RECENT_MS = 90000
 };
 
+static void advance(struct evb_window_clock *clock, int64_t now_ms)
+{
+    clock->worked_ms += evb_min(now_ms - clock->heard_ms, SILENT_MS);
+    clock->heard_ms = now_ms;
+}
+
+static int64_t time_ms(const struct evb_window *window, const struct evb_item *item)
+{
+    return item->scripted ? window->writes.worked_ms : window->replies.worked_ms;
+}
+
 void evb_window_hear(struct evb_window *window)
 {
-    int64_t now_ms = evb_clock_rough_ms(), past_ms = now_ms - window->heard_ms;
-    window->worked_ms += past_ms < SILENT_MS ? past_ms : SILENT_MS;
-    window->heard_ms = now_ms;
+    advance(&window->replies, evb_clock_rough_ms());
+}
+
+void evb_window_hear_write(struct evb_window *window)
+{
+    evb_window_hear(window);
+    advance(&window->writes, window->replies.heard_ms);
+}
+
+int64_t evb_window_age_ms(const struct evb_window *window, const struct evb_item *item)
+{
+    return time_ms(window, item) - item->acked_ms;
 }
 
 void evb_window_add(struct evb_window *window, struct evb_item *item)
@@ -24,20 +45,27 @@ void evb_window_add(struct evb_window *window, struct evb_item *item)
     item->report = NULL;
     item->expires_ms = INT64_MAX;
     if (item->state != EVB_ITEM_UNCHECKED) {
-        evb_window_hear(window);
+        if (item->scripted)
+            evb_window_hear_write(window);
+        else
+            evb_window_hear(window);
         item->state = EVB_ITEM_ACKED;
-        item->accepted_ms = window->heard_ms;
-        item->acked_ms = window->worked_ms + SILENT_MS; /* a silence must not shorten it */
+        item->accepted_ms = window->replies.heard_ms;
+        item->acked_ms = time_ms(window, item) + SILENT_MS; /* a silence must not shorten it */
     } else {
         bool recent = evb_clock_rough_ms() - item->accepted_ms <= RECENT_MS;
-        item->acked_ms = window->worked_ms - (recent ? -SILENT_MS : window->length_ms);
+        item->acked_ms = time_ms(window, item) - (recent ? -SILENT_MS : window->length_ms);
     }
+    if (item->scripted)
+        window->stored += evb_item_events(item);
     atomic_fetch_add(&window->events, evb_item_events(item));
     atomic_fetch_add(&window->bytes, (int64_t)item->size);
 }
 
 void evb_window_remove(struct evb_window *window, const struct evb_item *item)
 {
+    if (item->scripted)
+        window->stored -= evb_item_events(item);
     atomic_fetch_sub(&window->events, evb_item_events(item));
     atomic_fetch_sub(&window->bytes, (int64_t)item->size);
 }

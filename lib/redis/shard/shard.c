@@ -409,6 +409,7 @@ static void beat(struct evb_redis *redis)
     evb_outbox_save_window(&redis->outbox);
     if (rests(redis))
         return;
+    evb_redis_try_write(redis);
     evb_heart_beat(&redis->heart, &redis->asks, &redis->subs, &redis->client->login);
     if (!redis->heart.fence.with_history || redis->heart.fence.no_inbox)
         evb_redis_check_slot(redis); /* otherwise the barrier has keys */

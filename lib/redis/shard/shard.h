@@ -217,6 +217,8 @@ void evb_redis_adopt_server(struct evb_redis *redis);    /* it becomes `served` 
 
 /* shard_server.c: what it learns of its server. The first is false until that is known. */
 bool evb_redis_restore(struct evb_redis *redis); /* what it lacks goes again */
+/* With each heartbeat: ages the stored events of the failover window if a write is accepted. */
+void evb_redis_try_write(struct evb_redis *redis);
 void evb_redis_note_error(struct evb_redis *redis, char *error);
 /* If `text` from a script says that a command is not allowed there, finds and logs its name. */
 void evb_redis_note_barred(struct evb_redis *redis, const char *text);

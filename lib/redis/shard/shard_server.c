@@ -9,6 +9,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { PROBE_KEY_TEXT = 400 };
+
+/* An unused key in the shard's slot. */
+static const char *probe_key(const struct evb_redis *redis, char key[PROBE_KEY_TEXT])
+{
+    snprintf(key, PROBE_KEY_TEXT, "%s:probe", redis->stream.keys[EVB_KEY_MARK]);
+    return key;
+}
+
 /* ---- what a failover has lost ---- */
 
 static uint64_t read_mark(const struct evb_reply *reply)
@@ -60,6 +69,24 @@ bool evb_redis_restore(struct evb_redis *redis)
     evb_asks_send(&redis->asks, words, is_own ? on_own_mark : on_mark, redis);
     evb_link_flush(&redis->publisher.link);
     return false;
+}
+
+/* A bus that may not write cannot find out, and must not keep its events for ever. */
+static void on_trial_write(const struct evb_reply *reply, void *user)
+{
+    struct evb_redis *redis = user;
+    if (reply && (reply->kind != EVB_REPLY_ERROR || evb_reply_is_error(reply, EVB_ERROR_DENIED)))
+        evb_window_hear_write(&redis->outbox.window);
+}
+
+/* Every publisher of stored events may use SET. The key does not exist, so nothing changes. */
+void evb_redis_try_write(struct evb_redis *redis)
+{
+    char key[PROBE_KEY_TEXT];
+    if (redis->outbox.window.stored == 0)
+        return;
+    const char *words[] = {"SET", probe_key(redis, key), "-", "XX", NULL};
+    evb_asks_send(&redis->asks, words, on_trial_write, redis);
 }
 
 /* ---- commands that the server refuses, or does not have ---- */
@@ -139,12 +166,12 @@ void evb_redis_note_barred(struct evb_redis *redis, const char *text)
                                  "words[#words + 1] = word == 'K' and KEYS[1] or word end "
                                  "local reply = redis.pcall(unpack(words)) "
                                  "return type(reply) == 'table' and reply.err or ''";
-    char key[400];
+    char key[PROBE_KEY_TEXT];
     if (redis->asked_barred || !evb_error_is(text, EVB_ERROR_BARRED))
         return;
     redis->asked_barred = true;
     redis->barred_replies = 0;
-    snprintf(key, sizeof key, "%s:probe", redis->stream.keys[EVB_KEY_MARK]);
+    probe_key(redis, key);
     for (size_t i = 0; i < EVB_COUNT(script_commands); i++) {
         const char *words[] = {"EVAL", script, "1", key, script_commands[i], NULL};
         if (!evb_asks_send(&redis->asks, words, on_barred, redis))

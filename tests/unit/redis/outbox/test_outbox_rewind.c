@@ -390,7 +390,10 @@ static void beat(void)
     now_ms += dice(400);
     if (!run.connected)
         return;
-    evb_window_hear(&outbox.window);
+    if (dice(2))
+        evb_window_hear_write(&outbox.window);
+    else
+        evb_window_hear(&outbox.window);
     evb_outbox_trim(&outbox);
     evb_outbox_save_window(&outbox);
 }

@@ -20,6 +20,7 @@ static void be_scripted(bool scripted)
 {
     EVB_LIST_EACH(&outbox.items, node)
         evb_container(node, struct evb_item, node)->scripted = scripted;
+    outbox.window.stored = scripted ? atomic_load(&outbox.window.events) : 0;
 }
 
 static void reconnect(uint64_t mark, bool moved)
@@ -137,6 +138,32 @@ START_TEST(gives_way)
 }
 END_TEST
 
+/* The unstored events leave by age (0), or for lack of room (1). */
+START_TEST(unstored_events_do_not_displace_stored_ones)
+{
+    begin(EVB_FULL_REJECT, _i ? 6 : 100, 100000, 0);
+    evb_window_hear_write(&outbox.window);
+    acknowledge(2);
+    be_scripted(true);
+    for (int id = 3; id < 200; id++) {
+        now_ms += 250;
+        take(id, id);
+        wire(-1);
+        ck_assert(evb_answer_ok(&outbox, 1));
+    }
+    ck_assert_int_eq(outbox.window.stored, 2);
+    ck_assert_int_eq(atomic_load(&outbox.window.events), _i ? 6 : 18);
+    for (int i = 0; i < 8; i++) {
+        now_ms += 500;
+        evb_window_hear_write(&outbox.window);
+    }
+    evb_outbox_trim(&outbox);
+    ck_assert_int_eq(atomic_load(&outbox.window.events), 0);
+    story[0] = '\0';
+    end("");
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("redis window");
@@ -150,5 +177,6 @@ int main(void)
     tcase_add_test(tests, another_server);
     tcase_add_test(tests, for_so_long);
     tcase_add_test(tests, gives_way);
+    tcase_add_loop_test(tests, unstored_events_do_not_displace_stored_ones, 0, 2);
     return run(suite);
 }
