@@ -192,6 +192,8 @@ void evb_redis_lose(struct evb_redis *redis, int error, const char *why)
         dial(redis);
         return;
     }
+    if (redis->target.sentinel && is_connecting(was) && !redis->served[0] && !redis->moves)
+        evb_sentinel_try_rival(redis->target.sentinel);
     back_off(redis, error, text);
 }
 

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include <evbus.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,6 +12,7 @@ enum {
     SILENT_MS = 2000,  /* a Sentinel that stops answering for this long is given up */
     ASK_MS = 500,      /* interval for polling the watched Sentinel */
     HASTE_MS = 200,    /* the same while a failover may be imminent */
+    OPINION_MS = 100,  /* longest wait for a second Sentinel; short programs close within 500 ms */
     REFRESH_MS = 10000 /* interval for requesting the list of Sentinels */
 };
 
@@ -112,6 +114,7 @@ static bool try_next(struct evb_sentinel *sentinel)
         if (is_waiting(sentry))
             continue;
         evb_sentry_close(sentry);
+        sentry->asks_others = !sentinel->master.port; /* for the second opinion */
         int rc = evb_sentry_open(sentry, is_configured(sentry));
         if (rc == 0) {
             sentinel->next = (i + 1) % sentinel->count;
@@ -298,11 +301,19 @@ static void on_address(const struct evb_sentry *resolved, const struct evb_endpo
     sentry->foreign = false;
 }
 
+/* The second Sentinel has no usable answer, so the first one counts. */
+static void forgo_opinion(struct evb_sentinel *sentinel)
+{
+    if (sentinel->opinion.at_ms)
+        evb_timer_set(&sentinel->opinion, 0);
+}
+
 static void on_down(struct evb_sentry *sentry, int error, const char *why, void *user)
 {
     struct evb_sentinel *sentinel = user;
     if (sentry == &sentinel->ear) { /* the next poll reconnects it */
         sentinel->deaf = error == EVBUS_EDENIED;
+        forgo_opinion(sentinel);
         return;
     }
     note(sentinel, sentry, error, why);
@@ -337,12 +348,13 @@ static void watch(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool
 
 /* Announces the master. Reports show the address of the connection, so a new master is recorded
  * only after the old connection has been closed. */
-static void hand_out(struct evb_sentinel *sentinel, const char *sentry, bool moved)
+static void hand_out(struct evb_sentinel *sentinel, bool moved)
 {
-    char master[EVB_HOST_ROOM + 10], why[EVB_HOST_ROOM + 60];
+    char sentry[EVB_HOST_ROOM + 10], master[EVB_HOST_ROOM + 10], why[EVB_HOST_ROOM + 60];
     bool wanted = sentinel->wanted, breaks = moved && !wanted;
     evb_host_show(sentinel->master.host, sentinel->master.port, master, sizeof master);
-    evb_fault_set(&sentinel->asked, 0, sentry);
+    evb_fault_read(&sentinel->asked, sentry, sizeof sentry);
+    evb_timer_stop(&sentinel->opinion);
     if (wanted || moved)
         evb_log(sentinel->all.client.log, EVBUS_LOG_INFO, "redis: sentinel %s: the master %s is %s",
                 sentry, sentinel->all.master, master);
@@ -356,13 +368,19 @@ static void hand_out(struct evb_sentinel *sentinel, const char *sentry, bool mov
         sentinel->hooks->found(0, NULL, sentinel->user);
 }
 
+static void on_no_opinion(void *user)
+{
+    hand_out(user, false);
+}
+
 /* While there is a master, only a later epoch can replace it, because Sentinels may know the same
  * master by different names. */
 static bool is_behind(const struct evb_sentinel *sentinel, const struct evb_master *master)
 {
     const struct evb_master *last = &sentinel->master;
+    bool lacks_master = sentinel->wanted && !sentinel->opinion.at_ms;
     return master->epoch >= 0 &&
-           (sentinel->wanted ? master->epoch < last->epoch : master->epoch <= last->epoch);
+           (lacks_master ? master->epoch < last->epoch : master->epoch <= last->epoch);
 }
 
 /* True if the Sentinel belongs to this installation. Without known ids, nothing can be checked. */
@@ -379,8 +397,26 @@ static bool admit(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool
 static void reject(struct evb_sentinel *sentinel, struct evb_sentry *sentry, const char *why)
 {
     evb_sentry_close(sentry);
-    if (sentry != &sentinel->ear)
+    if (sentry == &sentinel->ear)
+        forgo_opinion(sentinel);
+    else
         on_down(sentry, EVBUS_EAWAY, why, sentinel);
+}
+
+/* Takes a Sentinel's answer, and announces it unless a second opinion is awaited. */
+static void adopt(struct evb_sentinel *sentinel, const struct evb_master *master, bool same,
+                  bool ear)
+{
+    bool first = !sentinel->master.port, moved = !same && !first && !sentinel->opinion.at_ms;
+    int64_t epoch = master->epoch >= 0 ? master->epoch : sentinel->master.epoch;
+    evb_count(sentinel->all.client.metrics, EVB_COUNT_failovers, moved);
+    sentinel->master = *master;
+    sentinel->master.epoch = epoch;
+    if (first && sentinel->count > 1)
+        evb_timer_set(&sentinel->opinion,
+                      evb_min(OPINION_MS, sentinel->all.client.connect_timeout_ms / 4));
+    else if (ear || !sentinel->opinion.at_ms)
+        hand_out(sentinel, moved);
 }
 
 static void on_named(struct evb_sentry *sentry, const struct evb_master *master, void *user)
@@ -411,6 +447,8 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
         snprintf(why, sizeof why, "it is behind the others and still names %s:%d", master->host,
                  master->port);
         sentry->behind = true;
+        if (master->epoch == last->epoch)
+            sentinel->rival = *master;
         reject(sentinel, sentry, why);
         return;
     }
@@ -418,12 +456,8 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
         evb_sentry_listen(sentry);
     else
         watch(sentinel, sentry, master->shaky);
-    bool moved = !same && last->port;
-    evb_count(sentinel->all.client.metrics, EVB_COUNT_failovers, moved);
-    int64_t epoch = master->epoch >= 0 ? master->epoch : last->epoch;
-    sentinel->master = *master;
-    sentinel->master.epoch = epoch;
-    hand_out(sentinel, host, moved);
+    evb_fault_set(&sentinel->asked, 0, host);
+    adopt(sentinel, master, same, ear);
 }
 
 static const struct evb_sentry_hooks hooks = {on_named, on_other, on_address, on_hinted, on_down};
@@ -470,6 +504,19 @@ void evb_sentinel_doubt(struct evb_sentinel *sentinel)
     sentinel->watched = NULL;
 }
 
+void evb_sentinel_try_rival(struct evb_sentinel *sentinel)
+{
+    if (!sentinel->rival.port || sentinel->rival.epoch != sentinel->master.epoch) {
+        if (sentinel->ear.state == EVB_SENTRY_LISTENING)
+            evb_sentry_close(&sentinel->ear); /* the next poll asks another Sentinel */
+        return;
+    }
+    sentinel->master = sentinel->rival;
+    sentinel->rival.port = 0;
+    sentinel->fresh = true;
+    evb_timer_within(&sentinel->timer, 0); /* to watch a Sentinel that agrees */
+}
+
 void evb_sentinel_look(struct evb_sentinel *sentinel)
 {
     struct evb_sentry *watched = sentinel->watched;
@@ -480,6 +527,7 @@ void evb_sentinel_look(struct evb_sentinel *sentinel)
 void evb_sentinel_stop(struct evb_sentinel *sentinel)
 {
     evb_timer_stop(&sentinel->timer);
+    evb_timer_stop(&sentinel->opinion);
     for (int i = 0; i < sentinel->count; i++)
         evb_sentry_close(sentinel->sentry[i]);
     evb_sentry_close(&sentinel->ear);
@@ -525,6 +573,7 @@ struct evb_sentinel *evb_sentinel_new(const struct evb_sentinel_settings *settin
     evb_fault_init(&sentinel->named);
     evb_fault_set(&sentinel->named, 0, settings->master); /* until its address is known */
     if (evb_timer_init(&sentinel->timer, loop, on_timer, sentinel) == 0 &&
+        evb_timer_init(&sentinel->opinion, loop, on_no_opinion, sentinel) == 0 &&
         evb_sentry_init(&sentinel->ear, &sentinel->all, &(struct evb_endpoint){0}) == 0 &&
         add_configured(sentinel, settings->hosts) == 0 &&
         evb_tls_load(&sentinel->all.client.tls, log) == 0)
@@ -538,6 +587,7 @@ void evb_sentinel_free(struct evb_sentinel *sentinel)
     if (!sentinel)
         return;
     evb_timer_fini(&sentinel->timer);
+    evb_timer_fini(&sentinel->opinion);
     while (sentinel->count > 0)
         forget(sentinel, 0);
     evb_dialer_fini(&sentinel->ear.dialer);

@@ -5,7 +5,8 @@
  * One Sentinel, the watched one, is polled twice a second. If it does not answer promptly, the next
  * is asked too, and the first answer counts. A second connection, to another Sentinel if there is
  * one, subscribes to failover notifications. Each configuration of the Sentinels has an epoch; a
- * Sentinel that names a master of an earlier epoch is outdated, and is ignored.
+ * Sentinel that names a master of an earlier epoch is outdated, and is ignored. A new bus knows no
+ * epoch, so its first answer waits briefly for that of the second connection.
  *
  * The configured hosts define the installation. A learned address may have been reused, so the
  * Sentinel there counts only if it names the current master or lists a Sentinel with a known id.
@@ -45,6 +46,7 @@ struct evb_sentinel {
     struct evb_sentry ear;         /* subscribes to failovers, on each Sentinel in turn */
     struct evb_sentry *watched;    /* NULL: none has answered */
     struct evb_master master;      /* named last; port 0: none yet */
+    struct evb_master rival;       /* named by another Sentinel for the same epoch; port 0: none */
     bool on;                       /* from a find to the next stop */
     bool searching, wanted;        /* an answer is needed; found() is to be called */
     bool fresh;                    /* evb_sentinel_find() has not returned the new `master` yet */
@@ -53,6 +55,7 @@ struct evb_sentinel {
     int64_t refresh_ms;            /* monotonic: when the list of Sentinels is asked for again */
     struct evb_search_error error; /* of this search */
     struct evb_timer timer;
+    struct evb_timer opinion; /* runs while the first answer waits for that of `ear` */
 
     /* any thread */
     struct evb_fault asked; /* the Sentinel that answered last; "": none */
@@ -72,6 +75,9 @@ int evb_sentinel_explain(const struct evb_sentinel *sentinel, char *out, size_t 
 void evb_sentinel_stop_finding(struct evb_sentinel *sentinel); /* found() is not called any more */
 /* The named server denies being a master, so another Sentinel must be asked. */
 void evb_sentinel_doubt(struct evb_sentinel *sentinel);
+/* A bus that was never connected has failed to connect: the next find returns a master that another
+ * Sentinel has named for the same epoch, if there is one. */
+void evb_sentinel_try_rival(struct evb_sentinel *sentinel);
 void evb_sentinel_look(struct evb_sentinel *sentinel); /* polls early: a failover is suspected */
 void evb_sentinel_stop(struct evb_sentinel *sentinel); /* disconnects until the next find */
 

@@ -160,10 +160,10 @@ START_TEST(the_first_to_answer)
     begin();
     ck_assert_str_eq(story, "10.0.0.1 ");
     ck_assert_int_eq(sentinel->master.port, 6379);
-    ck_assert_int_eq(scripted_count(server[1], "SENTINEL"), 0);
+    ck_assert_int_eq(scripted_count(server[2], "SENTINEL"), 0);
     evb_fault_read(&sentinel->asked, asked, sizeof asked);
     evb_fault_read(&sentinel->named, named, sizeof named);
-    ck_assert(!strncmp(hosts, asked, strlen(asked)));
+    ck_assert(asked[0] && strstr(hosts, asked));
     ck_assert_str_eq(named, "10.0.0.1:6379");
     story[0] = '\0';
     find(); /* the same connection is asked */
@@ -300,12 +300,8 @@ START_TEST(one_is_behind)
     open_it();
     find();
     await_story("10.0.0.");
-    if (_i == 0) { /* it was asked first: the master that it names says that it is a replica */
-        ck_assert_str_eq(story, "10.0.0.1 ");
-        evb_sentinel_doubt(sentinel);
-        find();
-    }
-    await_story("10.0.0.2");
+    ck_assert_str_eq(story, "10.0.0.2 ");
+    ck_assert_int_eq(evb_metrics_read(&metrics, EVB_COUNT_failovers), 0);
     story[0] = '\0';
     for (int i = 0; i < SENTINELS; i++) {
         scripted_listen(server[i], i == _i); /* the one that is behind is all that there is */
@@ -482,6 +478,44 @@ START_TEST(second_connection_ignores_another_installation)
 }
 END_TEST
 
+START_TEST(second_opinion_comes_from_a_discovered_sentinel)
+{
+    *strchr(hosts, ',') = '\0';
+    lists_others(0, 'a');
+    lists_others(1, 'a');
+    names(1, "10.0.0.2", 2, "master");
+    open_it();
+    find();
+    await_story(" ");
+    ck_assert_str_eq(story, "10.0.0.2 ");
+}
+END_TEST
+
+/* The second Sentinel is silent (0) or stopped (1). */
+START_TEST(second_opinion_is_awaited_briefly)
+{
+    scripted_answer(server[1], "SENTINEL GET-MASTER-ADDR-BY-NAME", "", 0);
+    scripted_listen(server[1], _i == 0);
+    int64_t since_ms = evb_clock_mono_ms();
+    begin();
+    ck_assert_int_le(evb_clock_mono_ms() - since_ms, _i ? 20 : 120);
+}
+END_TEST
+
+/* Only the third Sentinel disagrees, with an earlier epoch (0) or the same one (1). */
+START_TEST(unreachable_master_yields_to_one_of_the_same_epoch)
+{
+    names(2, "10.0.0.2", _i, "master");
+    begin();
+    for (int attempt = 0; attempt < 2; attempt++) {
+        evb_sentinel_try_rival(sentinel);
+        run_for(base, 2000);
+    }
+    ck_assert_str_eq(sentinel->master.host, _i ? "10.0.0.2" : "10.0.0.1");
+    ck_assert_str_eq(story, "10.0.0.1 ");
+}
+END_TEST
+
 START_TEST(stops)
 {
     begin();
@@ -545,5 +579,8 @@ int main(void)
     tcase_add_test(tests, majority_is_configured_anew_while_one_is_dead);
     tcase_add_loop_test(tests, learned_address_is_followed_only_within_the_installation, 0, 2);
     tcase_add_test(tests, second_connection_ignores_another_installation);
+    tcase_add_test(tests, second_opinion_comes_from_a_discovered_sentinel);
+    tcase_add_loop_test(tests, second_opinion_is_awaited_briefly, 0, 2);
+    tcase_add_loop_test(tests, unreachable_master_yields_to_one_of_the_same_epoch, 0, 2);
     return unit_run(suite);
 }
