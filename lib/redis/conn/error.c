@@ -22,7 +22,7 @@ static const struct row {
     {"NOREPLICAS", EVB_ERROR_TRANSIENT, "restore the replicas, or lower min-replicas-to-write"},
     {"READONLY", EVB_ERROR_TRANSIENT | EVB_ERROR_REPLICA, "connect to the master"},
     {"MASTERDOWN", EVB_ERROR_TRANSIENT | EVB_ERROR_REPLICA, "connect to the master"},
-    {"CLUSTERDOWN", EVB_ERROR_TRANSIENT, "check CLUSTER INFO"},
+    {"CLUSTERDOWN", EVB_ERROR_TRANSIENT | EVB_ERROR_CLUSTER_DOWN, "check CLUSTER INFO"},
     {"TRYAGAIN", EVB_ERROR_TRANSIENT, "wait for the slot migration"},
     {"max number of clients", EVB_ERROR_TRANSIENT, "raise maxclients"},
     {"ASK", EVB_ERROR_REDIRECT, "wait for the slot migration"},
@@ -48,7 +48,8 @@ static const struct row {
     {"*nknown subcommand", EVB_ERROR_MISSING, NULL},    /* capitalized in 6.2 */
     {"*command called from ", EVB_ERROR_MISSING, NULL}, /* each fork puts its own name in front */
     {"*command is not allowed from script", EVB_ERROR_MISSING | EVB_ERROR_BARRED, NULL},
-    {"*while the cluster is down", EVB_ERROR_TRANSIENT, "check CLUSTER INFO"}, /* in a script */
+    {"*while the cluster is down", EVB_ERROR_TRANSIENT | EVB_ERROR_CLUSTER_DOWN, /* in a script */
+     "check CLUSTER INFO"},
     {"*do not hash to the same slot", EVB_ERROR_FATAL, /* where PUBLISH is sharded */
      "set cluster.nodes and cluster.sharding=yes"},
     {"*cluster support disabled", EVB_ERROR_FATAL | EVB_ERROR_NO_CLUSTER,

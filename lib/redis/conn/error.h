@@ -29,6 +29,8 @@ enum {
     EVB_ERROR_NO_STORE = 1 << 17, /* the script runs, but may not store events */
     EVB_ERROR_BARRED = 1 << 18,   /* the server has the command, but not for scripts */
     EVB_ERROR_KEY = 1 << 19,      /* one of the command's keys is denied */
+    /* The node may have been replaced without knowing it. */
+    EVB_ERROR_CLUSTER_DOWN = 1 << 20,
 
     EVB_ERROR_LOGIN = EVB_ERROR_NO_LOGIN | EVB_ERROR_BAD_LOGIN,
     EVB_ERROR_DENIED = EVB_ERROR_PERMISSION | EVB_ERROR_MISSING, /* until an operator acts */

@@ -938,7 +938,8 @@ int evb_redis_init(struct evb_redis *redis, const struct evb_redis_settings *set
             return rc;
     }
     if (settings->cluster)
-        evb_target_sit(&redis->target, settings->cluster, evb_slot_of(settings->stream.tag));
+        evb_target_sit(&redis->target, settings->cluster, evb_slot_of(settings->stream.tag),
+                       on_moved);
     redis->outbox.sharded = settings->stream.sharded;
     evb_backoff_init(&redis->backoff, settings->backoff_ms, settings->backoff_max_ms);
     evb_recovery_init(&redis->recovery, &redis->stream, &redis->asks, &settings->recovery,

@@ -198,6 +198,8 @@ void evb_redis_bar_scripts(struct evb_redis *redis, const char *masters);
 void evb_redis_check_slot(struct evb_redis *redis);
 /* Removes the master's id from a message. False: another master has stored this event. */
 bool evb_redis_accepts(const struct evb_redis *redis, struct evb_reply *payload);
+/* Lists the shards that share this shard's publishing connection, including this shard. */
+size_t evb_redis_sharers(struct evb_redis *redis, struct evb_redis *shards[EVB_RIDERS]);
 /* Do the receiver counts of Redis cover all subscribers, not only those of one node? */
 bool evb_redis_counts_all(const struct evb_redis *redis);
 

@@ -23,6 +23,15 @@ bool evb_redis_counts_all(const struct evb_redis *redis)
     return !is_unsharded(redis) && !atomic_load(&redis->several);
 }
 
+size_t evb_redis_sharers(struct evb_redis *redis, struct evb_redis *shards[EVB_RIDERS])
+{
+    struct evb_link *links[EVB_RIDERS] = {&redis->publisher.link};
+    size_t count = redis->set.trunks ? evb_trunk_links(&redis->publisher.link, links) : 1;
+    for (size_t i = 0; i < count; i++)
+        shards[i] = evb_container(links[i], struct evb_redis, publisher.link);
+    return count;
+}
+
 /* ---- without cluster.nodes ---- */
 
 /* Published events reach the subscribers of all nodes. Keys do not: each master has its own. */
@@ -170,9 +179,23 @@ bool evb_redis_knows_cluster(struct evb_redis *redis)
 
 /* ---- the slot moves ---- */
 
+/* The connections stay, because the whole Cluster may be down only briefly. Idle shards of the same
+ * master take turns with their heartbeats, so they are checked too. */
+static void check_master(struct evb_redis *redis)
+{
+    struct evb_redis *shards[EVB_RIDERS];
+    if (!redis->set.cluster || atomic_load(&redis->state) != EVB_REDIS_READY)
+        return;
+    for (size_t i = 0, count = evb_redis_sharers(redis, shards); i < count; i++)
+        if (atomic_load(&shards[i]->state) == EVB_REDIS_READY)
+            evb_target_check(&shards[i]->target);
+}
+
 /* The address in the reply is not used: the next attempt looks the slot up (topology/cluster.c). */
 bool evb_redis_redirect(struct evb_redis *redis, const struct evb_link *link, const char *error)
 {
+    if (evb_error_is(error, EVB_ERROR_CLUSTER_DOWN))
+        check_master(redis);
     if (!evb_error_is(error, EVB_ERROR_MOVED))
         return false;
     if (!redis->set.cluster) /* the Cluster had only one master before */

@@ -43,16 +43,6 @@ static void write_command(struct evb_redis *redis, struct evb_item *const items[
 
 enum { WAIT_MS = 500 }; /* WAIT blocks the connection for up to this long */
 
-/* Lists the shards that share this shard's publishing connection, including this shard. */
-static size_t sharers(struct evb_redis *redis, struct evb_redis *shards[EVB_RIDERS])
-{
-    struct evb_link *links[EVB_RIDERS] = {&redis->publisher.link};
-    size_t count = redis->set.trunks ? evb_trunk_links(&redis->publisher.link, links) : 1;
-    for (size_t i = 0; i < count; i++)
-        shards[i] = evb_container(links[i], struct evb_redis, publisher.link);
-    return count;
-}
-
 static void note_missing_replicas(struct evb_redis *redis, const struct evb_reply *reply)
 {
     bool lasts = evb_reply_is_error(reply, EVB_ERROR_DENIED | EVB_ERROR_FATAL);
@@ -82,7 +72,7 @@ static void on_replicas(const struct evb_reply *reply, void *user)
         note_missing_replicas(redis, reply);
     else if (redis->replicas_missing)
         evb_log(redis->log, EVBUS_LOG_WARNING, "redis: publish.replicas is met again");
-    for (size_t i = 0, count = sharers(redis, shards); i < count; i++) {
+    for (size_t i = 0, count = evb_redis_sharers(redis, shards); i < count; i++) {
         shards[i]->replicas_missing = !enough;
         if (!enough && evb_reply_fits(reply, ":"))
             atomic_fetch_add(&shards[i]->failed_waits, 1);
@@ -117,7 +107,7 @@ void evb_redis_await_replicas(struct evb_redis *redis)
         atomic_store_explicit(&redis->failed_waits, 0, memory_order_relaxed);
         return;
     }
-    size_t count = sharers(redis, shards);
+    size_t count = evb_redis_sharers(redis, shards);
     for (size_t i = 0; i < count; i++)
         if (shards[i]->waits)
             return;

@@ -246,6 +246,8 @@ static bool follow_ask(struct evb_key_route *route, const char *error)
 
 static bool redirect(struct evb_key_route *route, const char **error)
 {
+    if (*error && evb_error_is(*error, EVB_ERROR_CLUSTER_DOWN))
+        evb_cluster_refresh(route->router->redis->set.cluster);
     if (!*error || !evb_error_is(*error, EVB_ERROR_REDIRECT))
         return false;
     if (route->asking && evb_error_is(route->master->asking_error, EVB_ERROR_DENIED)) {

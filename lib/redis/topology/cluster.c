@@ -9,6 +9,7 @@
 
 enum {
     FRESH_MS = 50,         /* lookups within this time share one reply */
+    REFRESH_MS = 1000,     /* least interval of the lookups after CLUSTERDOWN */
     ADDRESS_MS = 30000,    /* how long an address from the resolver is kept */
     MEMBERS_MOST = 32,     /* leaves room for seeds and their addresses */
     FRAME_MOST = 16 << 20, /* reply limit; allows for widely scattered slots */
@@ -172,6 +173,19 @@ static void on_timer(void *user)
     }
 }
 
+static void search(struct evb_cluster *cluster, int64_t now_ms)
+{
+    if (cluster->asks && (next_node(cluster) || now_ms - cluster->begun_ms < EVB_DIAL_STEP_MS))
+        return;
+    /* A search that only waits for silent nodes starts over with the others. */
+    cluster->asks = true;
+    cluster->answered = false;
+    cluster->error.code = 0;
+    cluster->begun = cluster->turns;
+    cluster->asked_ms = cluster->begun_ms = now_ms;
+    evb_timer_set(&cluster->timer, 0);
+}
+
 /* ---- replies ---- */
 
 /* A node that was removed from the cluster, or has not joined it yet, replies without slots: the
@@ -298,16 +312,16 @@ int evb_cluster_find(struct evb_cluster *cluster, struct evb_seat *seat)
         seat->host.port)
         return 1;
     seat->waits = true;
-    if (cluster->asks && (next_node(cluster) || now_ms - cluster->begun_ms < EVB_DIAL_STEP_MS))
-        return 0;
-    /* A search that only waits for silent nodes starts over with the others. */
-    cluster->asks = true;
-    cluster->answered = false;
-    cluster->error.code = 0;
-    cluster->begun = cluster->turns;
-    cluster->asked_ms = cluster->begun_ms = now_ms;
-    evb_timer_set(&cluster->timer, 0);
+    search(cluster, now_ms);
     return 0;
+}
+
+void evb_cluster_refresh(struct evb_cluster *cluster)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    int64_t pause_ms = cluster->error.code == EVBUS_EAUTH ? EVB_LOGIN_PAUSE_MS : REFRESH_MS;
+    if (now_ms - cluster->begun_ms >= pause_ms)
+        search(cluster, now_ms);
 }
 
 int evb_cluster_explain(const struct evb_cluster *cluster, const struct evb_seat *seat, char *out,

@@ -24,9 +24,7 @@ struct evb_cluster_settings { /* borrowed texts */
 struct evb_seat { /* a client that needs the address of a slot's master */
     /* fixed after init */
     int slot;
-    /* Completes evb_cluster_find(). If `why` is NULL, the address is known. */
-    void (*found)(int error, const char *why, void *user);
-    /* Gets every valid reply to CLUSTER SLOTS (cluster_slots.h) before that; may be NULL. */
+    /* Gets every valid reply to CLUSTER SLOTS (cluster_slots.h) before found(); may be NULL. */
     void (*slots)(const struct evb_reply *reply, const struct evb_endpoint *asked, void *user);
     void *user;
 
@@ -34,6 +32,8 @@ struct evb_seat { /* a client that needs the address of a slot's master */
     struct evb_host host;       /* port 0: no master has the slot */
     struct evb_tls_names names; /* of that master */
     bool waits;                 /* found() is to be called */
+    /* Completes a lookup. If `why` is NULL, the address is known. */
+    void (*found)(int error, const char *why, void *user);
 };
 
 enum { EVB_CLUSTER_NODES = 64 }; /* maximum number of known nodes; more need not be asked */
@@ -68,6 +68,9 @@ void evb_cluster_fini(struct evb_cluster *cluster); /* zeroed is fine */
 void evb_cluster_join(struct evb_cluster *cluster, struct evb_seat *seat);
 /* 1: seat->host is valid; 0: found() follows, never from within this call. */
 int evb_cluster_find(struct evb_cluster *cluster, struct evb_seat *seat);
+/* Looks the slots up again, at most once a second. A node that is cut off from the others answers
+ * CLUSTERDOWN instead of MOVED. */
+void evb_cluster_refresh(struct evb_cluster *cluster);
 /* Why the search has not found the seat's master so far: an error, with its message in `out`. */
 int evb_cluster_explain(const struct evb_cluster *cluster, const struct evb_seat *seat, char *out,
                         size_t room);

@@ -97,15 +97,32 @@ int evb_target_follow(struct evb_target *target, const struct evb_sentinel_setti
     return 0;
 }
 
-void evb_target_sit(struct evb_target *target, struct evb_cluster *cluster, int slot)
+void evb_target_sit(struct evb_target *target, struct evb_cluster *cluster, int slot,
+                    void (*moved)(const char *why, void *user))
 {
+    target->moved = moved;
     target->cluster = cluster;
     target->seat.slot = slot;
-    target->seat.found = on_named;
     target->seat.user = target;
     target->host = target->master.host.name;
     target->path = "";
     evb_cluster_join(cluster, &target->seat);
+}
+
+static void on_checked(int error, const char *why, void *user)
+{
+    struct evb_target *target = user;
+    const struct evb_host *named = &target->seat.host, *used = &target->master.host;
+    (void)why;
+    if (!error && (named->port != used->port || strcmp(named->name, used->name) != 0))
+        on_moved("failover: its slot has another master now", target);
+}
+
+void evb_target_check(struct evb_target *target)
+{
+    target->seat.found = on_checked;
+    target->seat.waits = true;
+    evb_cluster_refresh(target->cluster);
 }
 
 void evb_target_doubt(struct evb_target *target, bool sure)
@@ -150,8 +167,10 @@ int evb_target_find(struct evb_target *target)
     target->index = 0;
     if (target->sentinel)
         return evb_sentinel_find(target->sentinel) == 1 ? find_named(target) : 0;
-    if (target->cluster)
+    if (target->cluster) {
+        target->seat.found = on_named;
         return evb_cluster_find(target->cluster, &target->seat) == 1 ? find_named(target) : 0;
+    }
     if (!target->path[0])
         return resolve(target);
     target->addresses[0] = (struct evb_address){.port = target->port, .path = target->path};

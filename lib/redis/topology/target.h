@@ -38,7 +38,10 @@ int evb_target_follow(struct evb_target *target, const struct evb_sentinel_setti
                       struct evb_log *log, struct evb_metrics *metrics,
                       void (*moved)(const char *why, void *user));
 /* From now on it is the master of that slot. */
-void evb_target_sit(struct evb_target *target, struct evb_cluster *cluster, int slot);
+void evb_target_sit(struct evb_target *target, struct evb_cluster *cluster, int slot,
+                    void (*moved)(const char *why, void *user));
+/* While connected to a Cluster: moved() follows if the next lookup names another master. */
+void evb_target_check(struct evb_target *target);
 /* Why found() has not been called after `waited_ms`: an error, with its message in `out`. */
 int evb_target_explain(const struct evb_target *target, int64_t waited_ms, char *out, size_t room);
 bool evb_target_is_known(const struct evb_target *target); /* needs no lookup */
