@@ -486,10 +486,9 @@ static int open_partitions(struct evbus *bus)
     if (error != 0)
         return error;
     EVB_PARTITIONS(bus, part) {
-        int rc = evb_seen_init(&part->seen, (size_t)share(part, EVB_CFG_DEDUP_WINDOW),
-                               number(bus, EVB_CFG_DEDUP_AGE));
-        if (rc == 0)
-            rc = open_redis(part);
+        evb_seen_init(&part->seen, (size_t)share(part, EVB_CFG_DEDUP_WINDOW),
+                      number(bus, EVB_CFG_DEDUP_AGE));
+        int rc = open_redis(part);
         if (rc == 0)
             rc = evb_rollback_init(part);
         if (rc != 0)

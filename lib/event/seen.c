@@ -37,14 +37,12 @@ struct evb_seen_id {
     int64_t noted_ms;
 };
 
-int evb_seen_init(struct evb_seen *seen, size_t window, int64_t age_ms)
+void evb_seen_init(struct evb_seen *seen, size_t window, int64_t age_ms)
 {
     *seen = (struct evb_seen){.window = window, .age_ms = age_ms, .most_bytes = EVB_SEEN_BYTES};
     evb_map_init(&seen->nodes);
     evb_map_init(&seen->ids);
     evb_list_init(&seen->idle);
-    seen->ring = window ? evb_calloc(window, sizeof *seen->ring) : NULL;
-    return seen->ring || !window ? 0 : evb_fail_memory();
 }
 
 static void free_node(void *value)
@@ -292,7 +290,9 @@ bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, uint64_t 
                  int64_t now_ms)
 {
     seen->run = 0;
-    if (!seen->window)
+    if (!seen->ring && seen->window > 0)
+        seen->ring = evb_calloc(seen->window, sizeof *seen->ring);
+    if (!seen->ring)
         return true;
     struct evb_seen_id *place = evb_map_get(&seen->ids, id, length);
     if (place && place->content == content && now_ms - place->noted_ms <= seen->age_ms)
@@ -320,7 +320,7 @@ void evb_seen_forget_id(struct evb_seen *seen, const char *id, size_t length)
 
 void evb_seen_forget_ids(struct evb_seen *seen)
 {
-    for (size_t i = 0; i < seen->window; i++)
+    for (size_t i = 0; i < seen->window && seen->ring; i++)
         forget_id(seen, &seen->ring[i]);
 }
 

@@ -44,9 +44,9 @@ struct evb_seen {
     int64_t age_ms;           /* fixed after init: older ids count as new */
 };
 
-/* Zeroed memory may be asked, and given back: all is new to it. 0, or EVBUS_ENOMEM; without a
- * window it needs no memory. */
-int evb_seen_init(struct evb_seen *seen, size_t window, int64_t age_ms);
+/* Zeroed memory may be asked, and given back: all is new to it. The window is allocated for the
+ * first id, because most buses never receive one. */
+void evb_seen_init(struct evb_seen *seen, size_t window, int64_t age_ms);
 void evb_seen_fini(struct evb_seen *seen);
 uint32_t evb_seen_mark(const struct evbus_event *event);
 /* What tells an event from another one at the same position: its node and number. Not 0. */
@@ -67,7 +67,7 @@ void evb_seen_take_back(struct evb_seen *seen, const char *node, uint64_t seq, u
 /* Writes an id for evb_seen_id() that is unique only within `scope`, such as a type; NULL: none.
  * Returns its length. */
 size_t evb_seen_name(const char *id, const char *scope, char out[EVB_SEEN_NAME]);
-/* True: the id is new, or last came with another `content`. It is now noted. */
+/* True: the id is new, or last came with another `content`. It is noted, if there is memory. */
 bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, uint64_t content,
                  int64_t now_ms);
 void evb_seen_forget_id(struct evb_seen *seen, const char *id, size_t length);

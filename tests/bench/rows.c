@@ -2,7 +2,6 @@
 #include "rows.h"
 
 #define GSIGNAL "vs GSignal"
-#define MIB_KIB 1024
 
 /* The CPU time of a receiver in another language, against that language's Redis client. */
 #define RECEIVER(language, row, what, pace, kind, goal, bound)                                     \
@@ -88,8 +87,8 @@ const struct bench_row bench_rows[] = {
      "B", GOAL_VALUE_MOST, 512},
     {"idle.wakes", "idle 2 s between heartbeats: wake-ups", "wire idle", NULL, "wakes", "",
      GOAL_VALUE_MOST, 0},
-    {"idle.memory", "idle: memory over bare hiredis + libevent", "wire idle", "peer_hiredis idle",
-     "kib", "KiB", GOAL_EXTRA_MOST, MIB_KIB},
+    {"idle.memory", "idle: memory, beside bare hiredis + libevent", "wire idle",
+     "peer_hiredis idle", "kib", "KiB", GOAL_VALUE_MOST, 250},
     {"stored.event", "Redis's memory for an event, vs a bare XADD", "stored event", "stored bare",
      "bytes", "B", GOAL_NONE, 0},
     {"stored.job", "the same for a waiting job", "stored job", "stored bare", "bytes", "B",

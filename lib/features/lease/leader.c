@@ -288,11 +288,7 @@ static void go_on_alone(struct evb_leader *leader)
         return;
     if (!atomic_load(&leader->remembers)) {
         window = window < OWN_MOST ? window : OWN_MOST;
-        if (evb_seen_init(&leader->own, window, INT64_MAX) != 0) {
-            evb_log(&bus->log, EVBUS_LOG_ERROR, "%s: away=last: out of memory",
-                    leader->member.sub->entry->pattern);
-            return;
-        }
+        evb_seen_init(&leader->own, window, INT64_MAX);
         atomic_store(&leader->remembers, true);
     }
     take_own(leader, true);

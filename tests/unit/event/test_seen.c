@@ -14,7 +14,7 @@ static struct evb_seen seen;
 
 static void setup(void)
 {
-    ck_assert_int_eq(evb_seen_init(&seen, 3, 1000), 0);
+    evb_seen_init(&seen, 3, 1000);
 }
 
 static void teardown(void)
@@ -278,10 +278,21 @@ START_TEST(ids_are_bytes)
 }
 END_TEST
 
+START_TEST(the_first_id_allocates_the_window)
+{
+    ck_assert(seq(A, 1, 0));
+    evb_seen_forget_id(&seen, "1", 1);
+    evb_seen_forget_ids(&seen);
+    ck_assert_ptr_null(seen.ring);
+    ck_assert(id("1", 0));
+    ck_assert(!id("1", 0));
+}
+END_TEST
+
 START_TEST(no_window)
 {
     struct evb_seen none;
-    ck_assert_int_eq(evb_seen_init(&none, 0, 1000), 0);
+    evb_seen_init(&none, 0, 1000);
     ck_assert(evb_seen_id(&none, "1", 1, 0, 0));
     ck_assert(evb_seen_id(&none, "1", 1, 0, 0));
     evb_seen_fini(&none);
@@ -298,15 +309,12 @@ static void *no_alloc(size_t size)
 /* A double beats a loss. */
 START_TEST(no_memory)
 {
-    struct evb_seen none;
     ck_assert_int_eq(evbus_set_allocator(no_alloc, realloc, free), 0);
     ck_assert(seq(A, 1, 0));
     ck_assert(seen.unnoted); /* who can have it again does not take it */
     ck_assert(seq(A, 1, 0));
     ck_assert(id("1", 0));
     ck_assert(id("1", 0));
-    ck_assert_int_eq(evb_seen_init(&none, 3, 1000), EVBUS_ENOMEM);
-    evb_seen_fini(&none);
     evbus_set_allocator(NULL, NULL, NULL);
     ck_assert(seq(A, 1, 0));
     ck_assert(!seen.unnoted);
@@ -342,6 +350,7 @@ int main(void)
     tcase_add_test(tests, ids_age);
     tcase_add_test(tests, ids_are_bytes);
     tcase_add_test(tests, no_window);
+    tcase_add_test(tests, the_first_id_allocates_the_window);
     tcase_add_test(tests, no_memory);
     srunner_run_all(runner, CK_NORMAL);
     int failed = srunner_ntests_failed(runner);

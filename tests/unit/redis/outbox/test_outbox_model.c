@@ -435,7 +435,7 @@ static void new_game(int number)
     outbox.history = number % 8 != 0;
     game.alone = true;
     game.heard_id = -1;
-    MUST(evb_seen_init(&game.seen, 0, 0) == 0);
+    evb_seen_init(&game.seen, 0, 0);
 }
 
 static void drain(void)
