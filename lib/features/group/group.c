@@ -100,6 +100,7 @@ static void group_remove(struct evb_group *group)
         evb_workers_release(&group->all->bus->workers, group, NULL);
     evb_group_drop_all(group);
     evb_list_remove(&group->node);
+    evb_map_fini(&group->renewal.confirmed, NULL);
     evb_feed_free(group->feed);
     evb_group_name_fini(&group->name);
     evb_free(group);

@@ -9,17 +9,29 @@
 
 enum { SCAN_ENTRIES = 4096 }; /* most in one reply */
 
-/* {entry...} */
+static void extend_confirmed(struct evb_group *group)
+{
+    struct evb_map *confirmed = &group->renewal.confirmed;
+    if (confirmed->count == 0)
+        return;
+    EVB_LIST_EACH(&group->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (hold->asked_ms && evb_map_get(confirmed, hold->entry.id, strlen(hold->entry.id)))
+            atomic_store(&hold->until_ms, hold->asked_ms + group->all->reclaim_ms);
+    }
+    evb_map_fini(confirmed, NULL);
+}
+
+/* {entry...}. The replies of a renewal share one pass over the jobs. Without memory, a job keeps
+ * its deadline until the next renewal. */
 static void on_held(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;
     size_t count = evb_reply_fits(reply, "[*$]") ? reply->count : 0;
     for (size_t i = 0; i < count; i++)
-        EVB_LIST_EACH(&group->hand, node) {
-            struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-            if (!strcmp(hold->entry.id, reply->item[i]->text))
-                atomic_store(&hold->until_ms, hold->asked_ms + group->all->reclaim_ms);
-        }
+        evb_map_put(&group->renewal.confirmed, reply->item[i]->text, reply->item[i]->length, group);
+    if (--group->renewal.calls == 0)
+        extend_confirmed(group);
     evb_group_on_reply(reply, group);
 }
 
@@ -32,7 +44,7 @@ static void renew(struct evb_group *group, const char *const entry[], size_t cou
         EVB_WORDS(&args.keys, key);
         EVB_WORDS(&args.values, consumer);
         evb_words_list(&args.values, entry, count);
-        evb_group_run(group, EVB_SCRIPT_HELD, &args, on_held);
+        group->renewal.calls += evb_group_run(group, EVB_SCRIPT_HELD, &args, on_held);
         return;
     }
     const char *words[EVB_GROUP_BATCH + 7] = {"XCLAIM", key, EVB_GROUP, consumer, "0"};
@@ -45,6 +57,7 @@ void evb_group_renew_all(struct evb_group *group)
 {
     const char *entry[EVB_GROUP_BATCH];
     size_t count = 0;
+    extend_confirmed(group); /* on a slow Redis, renewals overlap */
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
         hold->asked_ms = evb_clock_mono_ms();
@@ -89,6 +102,7 @@ static void read_own(struct evb_group *group, const struct evb_reply *reply)
         return;
     }
     enum evb_group_back how = group->scan.back;
+    bool blocked_reading = !evb_scan_allows_reading(group);
     for (size_t i = 0; i < reply->count; i++) {
         const struct evb_reply *row = reply->item[i];
         if (!evb_reply_fits(row, "[$.::*.]") || is_known(group, row->item[0]->text))
@@ -110,7 +124,8 @@ static void read_own(struct evb_group *group, const struct evb_reply *reply)
         evb_takeover_request(group);
     if (how == EVB_BACK_INHERITED && reply->count > 0) /* the next new job may crash it again */
         group->trial.drains = true;
-    group->all->read(group->all);
+    if (blocked_reading || reply->count > 0) /* this visits all groups */
+        group->all->read(group->all);
 }
 
 static void on_own(const struct evb_reply *reply, void *user)

@@ -102,11 +102,14 @@ static void end_step(struct evb_group *group, enum evb_takeover_state next, bool
         group->trial.key_until_ms = group->trial.waits_ms = 0;
         evb_trial_release(group);
     }
+    /* Searches that find nothing share one pass over all groups, after the last reply. */
+    bool can_wait =
+        all->searches > 0 && all->reserves != group && group->takeover.state == EVB_TAKEOVER_IDLE;
     if (all->reserves == group) {
         all->reserves = NULL;
         evb_group_send_soon(all); /* the reader may use the remaining slots */
     }
-    if (connected)
+    if (connected && !can_wait)
         evb_group_reclaim(all);
     evb_group_arm(all);
 }
@@ -198,6 +201,7 @@ static void on_found(const struct evb_reply *reply, void *user)
     size_t claimed = evb_reply_fits(reply, "[::$:$::*$]") ? reply->count - 6 : 0;
     bool valid = claimed || evb_reply_fits(reply, "[::$:]");
     int64_t need = valid ? reply->item[3]->integer : 0;
+    group->all->searches--;
     group->takeover.need =
         need > 0 && need <= EVB_NEEDS_ISOLATION ? (enum evb_takeover_need)need : EVB_NEEDS_NOTHING;
     if (valid)
@@ -277,6 +281,7 @@ static void search(struct evb_group *group, enum evb_takeover_need offer)
         evb_trial_release(group);
         return;
     }
+    group->all->searches++;
     takeover->state = EVB_TAKEOVER_RUNNING;
     takeover->asked_ms = evb_clock_mono_ms();
     if (offer != EVB_NEEDS_NOTHING)

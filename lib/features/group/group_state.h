@@ -5,6 +5,7 @@
  */
 #ifndef EVB_GROUP_STATE_H
 #define EVB_GROUP_STATE_H
+#include "base/map.h"
 #include "base/prefetch.h"
 #include "base/timer.h"
 #include "bus/acked.h"
@@ -162,6 +163,11 @@ struct evb_group_reading { /* group_read.c */
     bool is_bulk;            /* the latest round read it with fetch.lua */
 };
 
+struct evb_group_renewal {    /* group_pending.c: of a pattern group's jobs in flight */
+    int calls;                /* unanswered calls of renew.lua */
+    struct evb_map confirmed; /* the set of entry ids in the replies so far */
+};
+
 struct evb_group_scan { /* group_pending.c: for pending entries that never reached a member */
     enum evb_scan_state {
         EVB_SCAN_DUE,     /* the group is not read until a scan has succeeded */
@@ -255,6 +261,7 @@ struct evb_group {        /* one for each pair of type and group name */
     struct evb_group_announcement announce;
     struct evb_group_backfill backfill;
     struct evb_group_reading read;
+    struct evb_group_renewal renewal;
     struct evb_group_scan scan;
     struct evb_group_takeover takeover;
     struct evb_group_trial trial;
@@ -304,6 +311,7 @@ struct evb_groups { /* of a bus, in one partition */
     int64_t block_ms;           /* of the latest round; 0: it does not block */
     int64_t poll_at_ms;         /* monotonic: when a busy round next includes the idle groups */
     struct evb_node suspects;   /* jobs in flight that have been in a crash */
+    int searches;               /* for takeovers, whose replies are pending */
     struct evb_group *reserves; /* the group that has reserved slots for a takeover; or NULL */
     char fetched_next[EVB_TAKEOVER_MOST - 1][EVB_ENTRY_ID]; /* ids that follow its takeover.found */
     size_t next_at, next_count;
