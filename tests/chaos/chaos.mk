@@ -3,6 +3,8 @@
 CHAOS_PROGRAMS := $(B)/chaos-process $(RB)/$(NEWEST_RELEASE)/chaos-process $(B)/chaos-detour.so \
 	$(B)/clock_ahead.so
 CHAOS = B=$(B) python3 -B tests/chaos/main.py
+SEED_OPTIONS = $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS)) $(if $(TOPOLOGY),--topology $(TOPOLOGY)) \
+	$(if $(JOBS),--jobs $(JOBS)) $(if $(WITH),--with $(WITH)) $(if $(KEEP),--keep)
 
 $(B)/chaos-process: tests/chaos/process.c $(B)/libevbus.a
 	$(call say,LD)$(CC) $(PROGRAM_CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) -pthread
@@ -19,9 +21,7 @@ chaos-sanitized:
 
 chaos: $(CHAOS_PROGRAMS) $(if $(filter asan,$(WITH)),chaos-sanitized) \
 		$(patsubst %,$(RB)/%/chaos-process,$(filter $(LATER_RELEASES),$(WITH)))
-	@$(CHAOS) $(if $(LOGS),--logs '$(LOGS)') $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS)) \
-		$(if $(TOPOLOGY),--topology $(TOPOLOGY)) $(if $(JOBS),--jobs $(JOBS)) $(if $(WITH),--with $(WITH)) \
-		$(if $(KEEP),--keep)
+	@$(CHAOS) $(if $(LOGS),--logs '$(LOGS)') $(SEED_OPTIONS)
 
 # Seeds 3, 21 and 1029 have one server, 4 a Sentinel, 17 a sharded Cluster and 10019 an unsharded one.
 # 1029 has all job features. 4, 17 and 1029 use ack=explicit. 17 and 21 have chains. 100000004 has a proxy.

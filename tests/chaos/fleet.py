@@ -33,8 +33,11 @@ class Fleet:
         return (self.journal.folder / f"{self.name(role)}.log").read_bytes()
 
     def environment(self, role: str) -> dict[str, str]:
-        link = self.plan.roles[role].link
-        libraries, variables = (["chaos-detour.so"], {"CHAOS_DETOUR": link.entrance}) if link else ([], {})
+        planned = self.plan.roles[role]
+        variables = {"CHAOS_DETOUR": planned.link.entrance} if planned.link else {}
+        if planned.address:
+            variables["CHAOS_SOURCE"] = planned.address
+        libraries = ["chaos-detour.so"] if variables else []
         if role in self.clocks:
             return preloading(*libraries, clocks.LIBRARY) | variables | self.clocks[role].environment
         return preloading(*libraries) | variables

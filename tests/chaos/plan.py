@@ -57,6 +57,7 @@ class Role:
     commands: list[str] = field(default_factory=list)
     released_starts: int = 0  # how many of its starts use the released library
     link: Link | None = None
+    address: str = ""  # the source address of its connections
 
 
 @dataclass

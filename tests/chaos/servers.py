@@ -50,14 +50,15 @@ def read_reply(stream: IO[bytes]) -> Any:
 
 class Server:
     def __init__(self, folder: Path, port: int, config: list[str], *arguments: str,
-                 clock: clocks.Clock | None = None) -> None:
+                 clock: clocks.Clock | None = None, host: str = HOST) -> None:
+        self.host = host
         self.environment = preloading(clocks.LIBRARY) | clock.environment if clock else {}
         self.folder, self.port, self.config, self.arguments = folder / f"redis-{port}", port, config, arguments
         self.folder.mkdir()
         self.start()
 
     def start(self, *more_config: str) -> None:
-        lines = [f"port {self.port}", f"bind {HOST}", *self.config, *more_config]
+        lines = [f"port {self.port}", f"bind {self.host}", *self.config, *more_config]
         (self.folder / "redis.conf").write_text("\n".join(lines) + "\n")
         with open(self.folder / "output", "ab") as output:
             self.child = spawn(["redis-server", "./redis.conf", *self.arguments], self.folder, output, output,
@@ -73,7 +74,7 @@ class Server:
             connection.sendall(request.encode())
             return read_reply(stream)
 
-        with socket.create_connection((HOST, self.port), 20) as connection, connection.makefile("rb") as stream:
+        with socket.create_connection((self.host, self.port), 20) as connection, connection.makefile("rb") as stream:
             yield call
 
     def call(self, *words: object, readonly: bool = False) -> Any:
