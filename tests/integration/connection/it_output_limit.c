@@ -1,6 +1,7 @@
 /* it_output_limit.c - Redis closes connections whose replies exceed client-output-buffer-limit. */
 #include "harness/bus.h"
 #include "harness/middle.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -68,8 +69,7 @@ static void disconnect_subscriber(void)
     bus_end(bus);
     bus = server_bus(server, "redis.username", "sub", "redis.password", "secret",
                      "reconnect.backoff", "5ms", "reconnect.backoff.max", "20ms", NULL);
-    evbus_sub *sub = bus_subscribe(bus, "t", NULL, recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "t", NULL, recorder_handle, &seen);
     ck_assert_int_eq(server_command(server, "ACL SETUSER sub off"), 0);
     ck_assert_int_gt(server_command(server, "CLIENT KILL USER sub"), 0);
     expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
@@ -202,8 +202,7 @@ END_TEST
 START_TEST(group_reads_fewer_entries)
 {
     begin();
-    evbus_sub *sub = bus_subscribe(bus, "t", "group=g retries=0", recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "t", "group=g retries=0", recorder_handle, &seen);
     ck_assert_int_ge(evbus_group_pause(bus, "t", "g", suite_patience(SOON)), 0);
     publish(1, EVENTS, SIZE);
     ck_assert_int_ge(evbus_group_resume(bus, "t", "g", suite_patience(SOON)), 0);
@@ -228,8 +227,7 @@ START_TEST(job_above_the_limit_is_a_dead_letter)
     bus = server_bus(server, "reconnect.backoff", "5ms", "reconnect.backoff.max", "20ms",
                      "group.reclaim", groups[_i].abandoned ? "1s" : "1h", NULL);
     evbus_set_log(bus, EVBUS_LOG_WARNING, count_warnings, "group g");
-    evbus_sub *sub = bus_subscribe(bus, pattern, groups[_i].options, recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, pattern, groups[_i].options, recorder_handle, &seen);
     ck_assert_int_ge(evbus_group_pause(bus, pattern, "g", suite_patience(SOON)), 0);
     publish(1, 2, 600000);
     if (groups[_i].abandoned)

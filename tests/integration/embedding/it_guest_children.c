@@ -3,6 +3,7 @@
 #include "base/ending.h"
 #include "base/platform.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/program.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -44,8 +45,7 @@ static void set_up(void)
     setenv("EVBUS_REDIS_URL", server->named_url, 1);
     setenv("EVBUS_CORRELATION_INHERIT", "yes", 1);
     watcher = server_bus(server, "correlation.inherit", "yes", NULL);
-    evbus_sub *sub = bus_subscribe(watcher, "result", NULL, on_result, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    must_subscribe(watcher, "result", NULL, on_result, NULL);
 }
 
 static void tear_down(int children)

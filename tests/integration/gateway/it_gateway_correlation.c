@@ -1,5 +1,6 @@
 /* it_gateway_correlation.c - --correlation-header, traceparent and tracestate. */
 #include "fixtures/gateway.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 
 #define PUBLISH  "/api/events/publish"
@@ -22,7 +23,7 @@ static void subscribe(int format)
     bus = bus_in_format(format);
     queue = evbus_queue_open(bus, NULL);
     sub = evbus_queue_subscribe(queue, "a", NULL, 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
 }
 
 static void end(void)

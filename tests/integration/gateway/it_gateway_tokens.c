@@ -4,6 +4,7 @@
  */
 #include "../../../examples/tools/gateway/routes.h"
 #include "fixtures/gateway.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 
 #define ALL_SCOPES "publish,read,history,metrics,admin"
@@ -109,8 +110,7 @@ static void publish(evbus *bus, const char *type, const char *id, int delay_ms)
 
 static void subscribe(evbus *bus, const char *pattern, const char *options)
 {
-    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_fail, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, pattern, options, handle_fail, NULL);
 }
 
 /* Leaves a dead letter, a waiting job and a scheduled event. The returned service uses the types of

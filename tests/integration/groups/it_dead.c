@@ -2,6 +2,7 @@
  * Redis Cluster: looked at without harm, put back once, dropped. */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/sentinel.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -56,8 +57,7 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
 
 static void join(evbus *of, const char *type, const char *options, struct member *member)
 {
-    evbus_sub *sub = bus_subscribe(of, type, options, handle, member);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_subscribe(of, type, options, handle, member);
 }
 
 static evbus_event *publish_as(evbus *from, const char *type, int flags, bool bytes)
@@ -366,7 +366,7 @@ START_TEST(groups)
     join(bus, "job", "group=bad retries=0", &bad);
     evbus_queue *queue = evbus_queue_open(other, "size=2");
     evbus_sub *slow = evbus_queue_subscribe(queue, "job", "group=slow", 0);
-    ck_assert_int_eq(evbus_sub_wait(slow, suite_patience(SOON)), 0);
+    must_confirm(slow);
     expect_group(NULL, 0, "job bad 0 0 0 0 1"); /* members without an event count, too */
     for (int i = 0; i < 5; i++)
         evbus_event_unref(publish(bus, "job", 0));

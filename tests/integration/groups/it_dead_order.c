@@ -1,7 +1,9 @@
 /* it_dead_order.c - retrying all dead letters of an ordered group that has no member: the cost in
  * Redis, and the order afterwards. */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
 #include "harness/clock.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -36,15 +38,8 @@ static void end(void)
 static evbus *open_member(evbus_event_fn fn)
 {
     evbus *member = server_bus(server, "group.reclaim", "1h", "redis.ping.timeout", "1h", NULL);
-    evbus_sub *sub = bus_subscribe(member, "order.*", "group=g key=attr:key retries=0", fn, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(member, "order.*", "group=g key=attr:key retries=0", fn, NULL);
     return member;
-}
-
-static int fail_job(evbus_sub *sub, evbus_event *event, void *user)
-{
-    (void)sub, (void)event, (void)user;
-    return -1;
 }
 
 static int check_order(evbus_sub *sub, evbus_event *event, void *user)
@@ -73,7 +68,7 @@ static void publish_round(int number, int keys)
 /* Returns the letters, newest first. */
 static evbus_list *make_letters(int rounds, int keys)
 {
-    evbus *member = open_member(fail_job);
+    evbus *member = open_member(handle_fail);
     for (int number = 1; number <= rounds; number++)
         publish_round(number, keys);
     struct wait wait = wait_for(SOON);

@@ -1,7 +1,9 @@
 /* it_group_backlog.c - pattern groups keep their backlog without members, whatever the history
  * retains: publishers give them their events, or any bus does so afterwards. */
 #include "harness/bus.h"
+#include "harness/commandstats.h"
 #include "harness/middle.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -56,8 +58,7 @@ static void create_group(const char *pattern, const char *options)
 {
     atomic_int count = 0;
     evbus *bus = open_with(NULL, NULL);
-    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_count, &count);
-    ck_assert_msg(evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
+    must_subscribe(bus, pattern, options, handle_count, &count);
     close_bus(bus);
 }
 
@@ -87,8 +88,7 @@ static int consume(int count)
     recorder_init(&got);
     evbus *bus = open_with(NULL, NULL);
     bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
-    evbus_sub *sub = bus_subscribe(bus, "order.*", "group=g key=all", recorder_handle, &got);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    must_subscribe(bus, "order.*", "group=g key=all", recorder_handle, &got);
     expect_backlog(0);
     close_bus(bus);
     recorder_expect_perfect(&got, "the group", 1, &count);
@@ -219,8 +219,7 @@ START_TEST(a_feeder_reports_only_trimmed_events_that_the_group_lacks)
     server = server_start(NULL);
     evbus *member = open_with("queue.size", "8");
     bus_subscribe(member, "evbus.gap", NULL, handle_count, &count[2]);
-    evbus_sub *sub = bus_subscribe(member, "order.*", "group=g size=256", handle_count, &count[1]);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    must_subscribe(member, "order.*", "group=g size=256", handle_count, &count[1]);
     ck_assert_int_eq(server_command(server, "ACL SETUSER other on >secret &* +@all %s %s",
                                     limits[0][0], is_limited ? limits[0][1] : "allkeys"),
                      0);
@@ -581,13 +580,13 @@ START_TEST(calls_for_many_groups_are_small)
     }
     evbus *bus = open_with(NULL, NULL);
     publish_range(bus, "order.paid", 1, 1);
-    double before = server_figure("cmdstat_evalsha:calls=");
+    long long before = server_calls(server, "evalsha");
     server_stop(server); /* so that the calls are full */
     for (int n = 1; n <= CALLS * CALL_EVENTS; n++)
         ck_assert_int_gt(publish_numbered(bus, "order.paid", 0, n), 0);
     server_continue(server);
     ck_assert_int_eq(evbus_flush(bus, SOON), 0);
-    ck_assert_double_ge(server_figure("cmdstat_evalsha:calls=") - before, CALLS);
+    ck_assert_int_ge(server_calls(server, "evalsha") - before, CALLS);
     close_bus(bus);
     server_free(server);
 }

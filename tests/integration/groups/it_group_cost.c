@@ -1,6 +1,7 @@
 /* it_group_cost.c - what groups cost Redis at ordinary rates, in commands and bytes received. */
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -30,8 +31,7 @@ static evbus *open_quiet(void)
 
 static void join(evbus *bus, const char *pattern, const char *options, struct recorder *jobs)
 {
-    evbus_sub *sub = bus_subscribe(bus, pattern, options, recorder_handle, jobs);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_subscribe(bus, pattern, options, recorder_handle, jobs);
 }
 
 static long long number_after(const char *text, const char *name)

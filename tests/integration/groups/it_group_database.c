@@ -1,6 +1,7 @@
 /* it_group_database.c - databases share their channels, but a pattern group runs only the jobs that
  * its own history has stored. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -24,8 +25,7 @@ START_TEST(jobs_of_another_database_are_ignored)
     struct server *server = server_start(NULL);
     evbus *bus = server_bus(server, NULL), *staging = server_bus(server, "redis.db", "1", NULL);
     expect_connected(staging, SOON);
-    evbus_sub *sub = bus_subscribe(bus, "job.*", "group=g", handle, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "job.*", "group=g", handle, NULL);
     /* The member's feeder pulls them from its queue, once it has subscribed. */
     for (struct wait w = wait_for(SOON); evbus_stat(bus, "pulled") < JOBS && wait_more(&w);)
         bus_publish(staging, "job.foreign", "1");

@@ -76,7 +76,7 @@ START_TEST(idle_groups_do_not_slow_a_busy_one)
         subs[i] = evbus_subscribe(bus, type, "group=g", handle_count, &handled);
     }
     for (int i = 0; i < crowds[_i].groups; i++)
-        ck_assert_int_eq(evbus_sub_wait(subs[i], suite_patience(SOON)), 0);
+        must_confirm(subs[i]);
     add_entries("t2", crowds[_i].large, 1000000);
     expect_count(&handled, crowds[_i].large, SOON);
     add_entries("t1", 320, 1);

@@ -1,5 +1,7 @@
 /* it_group_figures.c - a group's figures are right, and its backlog never disappears silently. */
 #include "harness/bus.h"
+#include "harness/commandstats.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -480,27 +482,19 @@ END_TEST
 
 enum { IDLE_GROUPS = 30 };
 
-static long long calls_of(const char *command)
-{
-    char name[40];
-    snprintf(name, sizeof name, "cmdstat_%s:calls=", command);
-    char *stats = server_text(server, "INFO commandstats"), *at = strstr(stats, name);
-    long long calls = at ? atoll(at + strlen(name)) : 0;
-    free(stats);
-    return calls;
-}
-
 /* Each heartbeat of a group runs XREADGROUP once. Unbatched, it also takes at least one call.
  * Meanwhile, Redis stalls repeatedly for `stall_ms`. */
 static void expect_few_calls(int stall_ms)
 {
-    long long beats = calls_of("xreadgroup"), calls = calls_of("evalsha") + calls_of("eval");
-    for (struct wait wait = wait_for(SOON); calls_of("xreadgroup") < beats + 6 * IDLE_GROUPS;) {
+    long long beats = server_calls(server, "xreadgroup"),
+              calls = server_calls(server, "evalsha") + server_calls(server, "eval");
+    for (struct wait wait = wait_for(SOON);
+         server_calls(server, "xreadgroup") < beats + 6 * IDLE_GROUPS;) {
         ck_assert(wait_more(&wait));
         ck_assert_int_eq(server_command(server, "CLIENT PAUSE %d", stall_ms), 0);
     }
-    calls = calls_of("evalsha") + calls_of("eval") - calls;
-    ck_assert_int_lt(2 * calls, calls_of("xreadgroup") - beats);
+    calls = server_calls(server, "evalsha") + server_calls(server, "eval") - calls;
+    ck_assert_int_lt(2 * calls, server_calls(server, "xreadgroup") - beats);
 }
 
 /* Only a heartbeat can report a value that is written to the registry without a notice. */
@@ -533,7 +527,7 @@ START_TEST(idle_groups_share_calls_but_not_errors)
         subs[i] = bus_subscribe(bus, type, "group=g", handle, NULL);
     }
     for (int i = 0; i < IDLE_GROUPS; i++)
-        ck_assert_int_eq(evbus_sub_wait(subs[i], suite_patience(SOON)), 0);
+        must_confirm(subs[i]);
     expect_heartbeat(bus, 1111);
     expect_few_calls(_i ? 0 : 400); /* longer than the period of the takeover check */
 

@@ -1,6 +1,7 @@
 /* it_group_letters.c - which events are dead letters, which groups receive them, and what a letter
  * keeps of its job. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -50,8 +51,7 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
 
 static void join(const char *pattern, const char *options, struct member *member)
 {
-    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle, member);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_subscribe(bus, pattern, options, handle, member);
 }
 
 static void publish_with(const char *type, const char *name, const char *value)

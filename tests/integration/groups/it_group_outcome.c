@@ -1,5 +1,6 @@
 /* it_group_outcome.c - however a job ends, statistics and tracing report that ending, once. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -33,7 +34,7 @@ static void join(const char *options, evbus_event_fn fn, void *user)
     queue = fn ? NULL : evbus_queue_open(bus, NULL);
     sub = fn ? evbus_subscribe(bus, "job", options, fn, user)
              : evbus_queue_subscribe(queue, "job", options, 0);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_confirm(sub);
 }
 
 static void leave(void)

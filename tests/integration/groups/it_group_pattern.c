@@ -1,6 +1,7 @@
 /* it_group_pattern.c - groups whose members subscribe to a pattern: each event once, in order by key
  * where that is asked for, beside groups of exact types. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/peer.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
@@ -46,9 +47,7 @@ static void end(void)
 static evbus_sub *member(evbus *of, const char *pattern, const char *options, evbus_event_fn fn,
                          void *user)
 {
-    evbus_sub *sub = bus_subscribe(of, pattern, options, fn, user);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
-    return sub;
+    return must_subscribe(of, pattern, options, fn, user);
 }
 
 static bool is_drained(void *unused)

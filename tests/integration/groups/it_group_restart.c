@@ -44,9 +44,7 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
 
 static evbus_sub *join(evbus *bus, const char *pattern, const char *options)
 {
-    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
-    return sub;
+    return must_subscribe(bus, pattern, options, handle, NULL);
 }
 
 /* Creates the group with a backlog, and returns the publisher. */

@@ -271,7 +271,7 @@ static void watch_letters(void)
     open_bus(&two);
     letters = evbus_queue_open(two.bus, NULL);
     letters_sub = evbus_queue_subscribe(letters, "job.dead", NULL, 0);
-    ck_assert_int_eq(evbus_sub_wait(letters_sub, suite_patience(SOON)), 0);
+    must_confirm(letters_sub);
 }
 
 static void expect_letter(const char *reason, const char *attempts)
@@ -487,8 +487,7 @@ START_TEST(hung_handler_does_not_block_its_key)
              lanes[_i][1]);
     watch_letters();
     one.bus = server_bus(server, "group.retry.delay", "20ms", "workers", "3", NULL);
-    evbus_sub *sub = bus_subscribe(one.bus, lanes[_i][0], options, hang_on_first, &done);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(one.bus, lanes[_i][0], options, hang_on_first, &done);
     publish_numbered(one.bus, "job", 0, 1);
     publish_numbered(one.bus, "job", 0, 2);
     expect_letter("its handler timed out after 3600000 ms (option timeout)", "2");

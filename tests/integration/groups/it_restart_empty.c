@@ -1,5 +1,6 @@
 /* it_restart_empty.c - Redis loses its data, and a publisher reconnects before the members. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -17,8 +18,7 @@ static evbus *start_worker(const char *pattern)
 {
     evbus *bus =
         server_bus(server, "reconnect.max.retries", "0", "redis.ping.interval", "10m", NULL);
-    evbus_sub *sub = bus_subscribe(bus, pattern, "group=g", recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, pattern, "group=g", recorder_handle, &seen);
     return bus;
 }
 

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -82,8 +83,7 @@ START_TEST(nor_is_too_much_read)
     bus_end(from);
     clock_server_set(server, 0);
     open_buses(ahead_s[_i]);
-    evbus_sub *sub = bus_subscribe(to, "t", "from=2m", recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(to, "t", "from=2m", recorder_handle, &seen);
     publish(11, 20);
     struct wait wait = wait_for(SOON);
     while (!recorder_has(&seen, 0, 20) && wait_more(&wait))

@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/must.h"
 #include "harness/process.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
@@ -236,8 +237,7 @@ START_TEST(requests)
     ck_assert_str_eq(child_line(&child), "0");
     ck_assert_msg(ask(from) == 0, "%s", evbus_last_error());
     child_kill(&child);
-    evbus_sub *sub = bus_subscribe(from, "ask", NULL, answer, &from);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    must_subscribe(from, "ask", NULL, answer, &from);
     start_elsewhere(&child, "asks", ahead[_i]);
     ck_assert_str_eq(child_line(&child), "0");
     child_kill(&child);

@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -123,8 +124,7 @@ END_TEST
 static void listen_on(evbus *bus, struct recorder *seen)
 {
     recorder_init(seen);
-    evbus_sub *sub = bus_subscribe(bus, "t.n", NULL, recorder_handle, seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "t.n", NULL, recorder_handle, seen);
 }
 
 static void expect_in_order(struct recorder *seen, int count)
@@ -163,8 +163,7 @@ START_TEST(a_step_forward_makes_an_event_due)
     evbus *bus = server_bus(server, "redis.ping.interval", "1h", "lease.ttl", "1h", NULL);
     evbus *other = server_bus(server, "bus.role", "guest", "redis.ping.interval", "1h", NULL);
     bus_subscribe(bus, "t.n", NULL, handle_count, &due);
-    evbus_sub *sub = bus_subscribe(bus, "other", "durable=d", handle_count, &others);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "other", "durable=d", handle_count, &others);
     publish_delayed(bus, 1, DELAY_MS);
     expect_due(bus, DELAY_MS);
     for (int n = 1; n <= 3; n++) {
@@ -335,8 +334,7 @@ START_TEST(a_request_before_connecting_gets_the_servers_deadline)
     atomic_int replies = 0;
     begin(-STEP_S);
     evbus *responder = server_bus(server, NULL);
-    evbus_sub *sub = bus_subscribe(responder, "t.n", NULL, note_deadline, responder);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(responder, "t.n", NULL, note_deadline, responder);
     evbus *bus = open_unconnected(_i);
     evbus_event *request = evbus_event_new("t.n");
     called_ms = now_wall_us() / 1000;
@@ -377,8 +375,7 @@ static evbus *open_member(const char *reclaim, evbus_event_fn handler, atomic_in
 {
     evbus *bus = server_bus(server, "group.retry.delay", "300ms", "group.reclaim", reclaim,
                             "reconnect.backoff", "10ms", "reconnect.backoff.max", "10ms", NULL);
-    evbus_sub *sub = bus_subscribe(bus, "t.n", "group=g", handler, count);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "t.n", "group=g", handler, count);
     return bus;
 }
 

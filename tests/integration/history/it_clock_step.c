@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/clock.h"
 #include "harness/listener.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
@@ -57,9 +58,7 @@ static int record_when_released(evbus_sub *sub, evbus_event *event, void *user)
 
 static evbus_sub *subscribe(const char *options)
 {
-    evbus_sub *sub = bus_subscribe(to, "t.n", options, record_when_released, &seen);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
-    return sub;
+    return must_subscribe(to, "t.n", options, record_when_released, &seen);
 }
 
 static void publish(int count)
@@ -184,8 +183,7 @@ START_TEST(a_start_after_a_step_forward_omits_earlier_events)
     /* A start may be early by a barrier's round trip, so a minute passes on both sides. */
     clock_server_set(server, STEP_S + 60);
     ck_assert(clock_advance(60000, NULL));
-    evbus_sub *sub = bus_subscribe(to, "t.n", "durable=e", handle_count, &count);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(to, "t.n", "durable=e", handle_count, &count);
     publish(1);
     expect_count(&count, 1, SOON);
     expect_all();
@@ -248,9 +246,7 @@ START_TEST(the_gap_of_an_ordered_group_ends_by_the_clock_of_the_server)
     clock_server_set(server, STEP_S);
     reconnect();
     bus_subscribe(to, "evbus.gap", NULL, note_gap_end, (void *)&end_us);
-    evbus_sub *sub =
-        bus_subscribe(to, "t.*", "group=g key=type deliver=workers", count_and_hold, &started);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(to, "t.*", "group=g key=type deliver=workers", count_and_hold, &started);
     publish(1);
     expect_count(&started, 1, SOON);
     ck_assert_int_eq(server_command(server, "SAVE"), 0);

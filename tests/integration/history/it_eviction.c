@@ -1,5 +1,6 @@
 /* it_eviction.c - the effects of volatile-* eviction are those that evbus_failures(7) lists. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -62,8 +63,7 @@ static evbus *open_bus(const char *key, const char *value)
 static void subscribe(evbus *bus, const char *pattern, const char *options, evbus_event_fn fn,
                       void *user)
 {
-    evbus_sub *sub = bus_subscribe(bus, pattern, options, fn, user);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, pattern, options, fn, user);
 }
 
 static void publish(const char *type, const char *id, int delay_ms)

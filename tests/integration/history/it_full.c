@@ -6,6 +6,7 @@
 #include "fixtures/acl.h"
 #include "harness/cluster.h"
 #include "harness/middle.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/stream.h"
 
@@ -87,8 +88,7 @@ static void publish_backlog(const char *type, int count, int64_t delay_ms)
 static void register_consumer(const char *pattern, const char *options)
 {
     evbus *first = open_with(NULL, NULL);
-    evbus_sub *sub = bus_subscribe(first, pattern, options, recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(first, pattern, options, recorder_handle, &seen);
     ck_assert_int_eq(evbus_close(first, suite_patience(SOON)), 0);
     bus_end(first);
 }
@@ -165,8 +165,7 @@ START_TEST(idle_group_does_not_delay_another)
     publish_backlog("job.a", EVENTS, 0);
     set_maxmemory(1);
     bus = open_with("redis.ping.interval", "10m");
-    evbus_sub *idle = bus_subscribe(bus, "idle", "group=g", recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(idle, suite_patience(SOON)), 0);
+    must_subscribe(bus, "idle", "group=g", recorder_handle, &seen);
     bus_subscribe(bus, "job.a", "group=g", recorder_handle, &seen);
     expect_received(EVENTS);
 }
@@ -376,7 +375,7 @@ START_TEST(subscriptions_miss_nothing)
     set_maxmemory(0);
     publish_backlog("job.a", 5, 0);
     expect_count(&early, 5, SOON);
-    ck_assert_int_eq(evbus_sub_wait(late, suite_patience(SOON)), 0);
+    must_confirm(late);
     publish_backlog("job.b", 5, 0);
     expect_received(5);
     ck_assert_int_eq(early, 5);
@@ -505,8 +504,7 @@ START_TEST(member_drains_a_cluster)
     cluster_start(&cluster, 3, false);
     evbus_set_log(NULL, EVBUS_LOG_INFO, on_log, NULL);
     bus = bus_with("redis.url", cluster.url, NULL);
-    evbus_sub *sub = bus_subscribe(bus, "job.a", "group=g", recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "job.a", "group=g", recorder_handle, &seen);
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     bus_end(bus);
     bus = bus_with("redis.url", cluster.url, NULL);

@@ -1,6 +1,7 @@
 /* it_history_filter.c - queries, replays and recovery transfer the events that match, not the
  * whole history, and still notice a gap. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -182,7 +183,7 @@ static void open_reader(const char *max_events)
 /* The reader stays away until evbus_reconnect(). */
 static void disconnect_reader(evbus_sub *last)
 {
-    ck_assert_int_eq(evbus_sub_wait(last, suite_patience(SOON)), 0);
+    must_confirm(last);
     server_command(server, "ACL SETUSER reader off");
     server_command(server, "CLIENT KILL USER reader");
     expect_mode(reader, EVBUS_MODE_DEGRADED, SOON);

@@ -1,6 +1,7 @@
 /* it_foreign_random.c - random messages of another program, with and without ids, to overlapping
  * patterns: every subscription gets every change once, whatever the dedup.* settings. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -136,12 +137,9 @@ START_TEST(every_change_arrives_once)
     bus_subscribe(bus, ">", NULL, delay, &delayed);
     for (int kind = 0; kind < KINDS; kind++) {
         atomic_store(&subscribers[kind].count, 0);
-        evbus_sub *sub = bus_subscribe(bus, kinds[kind].pattern, kinds[kind].options, record,
-                                       &subscribers[kind]);
-        ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+        must_subscribe(bus, kinds[kind].pattern, kinds[kind].options, record, &subscribers[kind]);
     }
-    evbus_sub *last = bus_subscribe(bus, types[END], NULL, handle_count, &ended);
-    ck_assert_int_eq(evbus_sub_wait(last, suite_patience(SOON)), 0);
+    must_subscribe(bus, types[END], NULL, handle_count, &ended);
     send_messages();
     server_publish(server, types[END], "{}", 2);
     expect_count(&ended, 1, SOON);

@@ -1,6 +1,7 @@
 /* it_checkpoint.c - a successor continues at the checkpoint of a leader or durable subscription. */
 #include "base/clock.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -36,9 +37,7 @@ static void open_bus(void)
 
 static evbus_sub *subscribe(const char *options)
 {
-    evbus_sub *sub = bus_subscribe(bus, "t", options, on_event, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
-    return sub;
+    return must_subscribe(bus, "t", options, on_event, NULL);
 }
 
 static void publish(int first, int last)
@@ -84,7 +83,7 @@ START_TEST(a_leader_subscribes_again_at_once)
 {
     evbus_sub *second = NULL;
     evbus_sub *first = evbus_subscribe(bus, "t", "leader=c", unsubscribe_at_five, &second);
-    ck_assert_int_eq(evbus_sub_wait(first, suite_patience(SOON)), 0);
+    must_confirm(first);
     publish(1, 20);
     expect_count(&handled, 20, SOON);
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);

@@ -1,6 +1,7 @@
 /* it_checkpoint_drops.c - a backlog that drops events does not stop the checkpoint. */
 #include "features/replay/replay_state.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -39,7 +40,7 @@ static void subscribe(const struct kind *kind, const char *limits)
     queue = kind->pulls ? evbus_queue_open(bus, limits) : NULL;
     sub = queue ? evbus_queue_subscribe(queue, "row", options, 0)
                 : evbus_subscribe(bus, "row", options, handle_count, &handled);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_confirm(sub);
 }
 
 static void setup(void)

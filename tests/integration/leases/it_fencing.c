@@ -2,6 +2,7 @@
  * the lease back by writing an earlier state of its key, as a promoted replica would have it. */
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -53,8 +54,7 @@ static int on_event(evbus_sub *one, evbus_event *event, void *user)
 
 static void subscribe(void)
 {
-    sub = bus_subscribe(bus, "t", "leader=c deliver=workers", on_event, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    sub = must_subscribe(bus, "t", "leader=c deliver=workers", on_event, NULL);
 }
 
 static void begin(void)

@@ -3,6 +3,7 @@
 #include "bus/feature.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/program.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -184,7 +185,7 @@ static void redeploy_during_failure(const struct kind *kind)
     start(&old, kind, "retries=forever", "1h");
     publish(1, 20, "a");
     ck_assert(until(names_event_3, old.bus, SOON));
-    ck_assert_int_eq(evbus_sub_wait(old.sub, suite_patience(SOON)), 0);
+    must_confirm(old.sub);
     start(&new, kind, "retries=forever", "1ms");
     stop(&old);
     ck_assert_int_eq(old.calls, 3);
@@ -431,7 +432,7 @@ START_TEST(polls_and_requests_are_not_retried)
     work = fail_always;
     start(&process, &kinds[1], _i ? "retries=forever poll=10ms when=always" : "retries=forever",
           "1h");
-    ck_assert_int_eq(evbus_sub_wait(process.sub, suite_patience(SOON)), 0);
+    must_confirm(process.sub);
     for (int i = 0; !_i && i < 2; i++) {
         evbus_event *request = evbus_event_new("row");
         ck_assert_int_ge(evbus_request_async(publisher, request, NULL, ignore_reply, NULL), 0);
@@ -558,7 +559,7 @@ START_TEST(unstored_event_gets_a_last_attempt_at_close)
     work = fail_at_number;
     failing_number = 3;
     start(&process, &kinds[_i], "retries=forever", "1h");
-    ck_assert_int_eq(evbus_sub_wait(process.sub, suite_patience(SOON)), 0);
+    must_confirm(process.sub);
     publish_on(process.bus, 3, "a", EVBUS_LOCAL_ONLY);
     publish_on(process.bus, 4, "a", EVBUS_LOCAL_ONLY);
     ck_assert(until(names_event_3, process.bus, SOON));
@@ -705,7 +706,7 @@ START_TEST(tool_finds_and_skips_a_held_event_on_a_full_redis)
     program_set_patience();
     work = fail_at_number;
     hold_event_3(&process, kinds);
-    ck_assert_int_eq(evbus_sub_wait(process.sub, suite_patience(SOON)), 0);
+    must_confirm(process.sub);
     expect_tool("have not passed it:\n  durable p\n", "jobs", "--id", "3", NULL);
     server_command(server, "CONFIG SET maxmemory 1");
     expect_tool("p has skipped the event 3", "durables", "skip", "p", "3");

@@ -190,8 +190,7 @@ START_TEST(postponed_job_is_progress)
 {
     begin();
     evbus_sub *sub =
-        bus_subscribe(bus, "job", "group=g deliver=workers", postpone_when_allowed, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+        must_subscribe(bus, "job", "group=g deliver=workers", postpone_when_allowed, NULL);
     publish("job", 5);
     ck_assert(until(is_stalled, sub, SOON));
     allowed = 1;

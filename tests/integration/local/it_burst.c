@@ -5,6 +5,7 @@
 #include "features/replay/replay_state.h"
 #include "harness/bus.h"
 #include "harness/failing.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -149,7 +150,7 @@ START_TEST(queue_prefetches_no_burst)
     evbus_sub *other =
         prefetching[_i].shared ? evbus_queue_subscribe(queue, "other", NULL, 0) : NULL;
     evbus_sub *sub = evbus_queue_subscribe(queue, "row", prefetching[_i].options, 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     publish(bus, EVENTS, NULL);
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
     ck_assert(until(is_half_full, queue, SOON));

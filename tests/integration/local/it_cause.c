@@ -1,5 +1,6 @@
 /* it_cause.c - correlation.inherit: which events get the ids of the event being handled. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -112,8 +113,7 @@ static int publish_and_request(evbus_sub *sub, evbus_event *event, void *user)
 
 static void handle(const char *pattern, const char *options)
 {
-    evbus_sub *sub = bus_subscribe(bus, pattern, options, publish_and_request, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    must_subscribe(bus, pattern, options, publish_and_request, NULL);
 }
 
 static const char *const kinds[] = {"",

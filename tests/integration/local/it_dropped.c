@@ -1,5 +1,6 @@
 /* it_dropped.c - events that a subscription does not receive are counted and logged. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -33,7 +34,7 @@ static void subscribe_queue(const char *limits, const char *options)
 {
     queue = evbus_queue_open(bus, limits);
     sub = evbus_queue_subscribe(queue, "t", options, 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
 }
 
 static void tear_down(void)
@@ -177,7 +178,7 @@ START_TEST(prefetch_takes_an_event_above_its_default)
         subscribe_queue(NULL, large[_i].options);
     else
         sub = evbus_subscribe(bus, "t", large[_i].options, handle_count, &handled);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     ck_assert(!strstr(large[_i].options, "leader") || until(is_leading, NULL, SOON));
     publish_large(4200000);
     ck_assert(until(has_outcome, &handled, SOON));
@@ -284,7 +285,7 @@ START_TEST(later_without_keeping_is_logged_for_the_last_call)
 {
     open_bus("returned EVBUS_LATER", NULL, NULL);
     sub = evbus_subscribe(bus, "t", "group=g limit=1", return_one, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     publish(bus, 1, "1");
     expect_count(&logged, 1, SOON);
 }

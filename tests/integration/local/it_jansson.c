@@ -1,6 +1,7 @@
 /* it_jansson.c - evbus_jansson.h: values in a process and through Redis, ownership, and errors.
  * jansson gets an allocator whose blocks free(3) would reject, and every test must return them. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -69,7 +70,7 @@ static void exchange_values(evbus *sender, evbus *receiver)
 {
     evbus_queue *queue = evbus_queue_open(receiver, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "note.added", NULL, 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     json_t *values = json_pack("[{s:s}, {s:s}, s, s%, s, s, I, f, b, n, [], {}]", "text",
                                "\",\"admin\":true,\"x\":\"\\", "a \"key\"", "line\n\t\x01",
                                "\xc3\xa9\xf0\x9f\x98\x80", "a\0b", (size_t)3, "", letters(LARGE),

@@ -2,6 +2,7 @@
  * begins that has a lease, and where a request is asked: an error or a delay, and all works again. */
 #include "harness/bus.h"
 #include "harness/failing.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -81,8 +82,7 @@ START_TEST(while_it_begins)
     bool for_good = _i % 2, failed = true;
     const char *options = kinds[_i / 2];
     begin();
-    evbus_sub *listens = bus_subscribe(bus, "t", NULL, handle_count, &heard);
-    ck_assert_int_eq(evbus_sub_wait(listens, SOON), 0);
+    must_subscribe(bus, "t", NULL, handle_count, &heard);
     for (int n = 0; failed; n++) {
         expect_connected(bus, SOON);
         failing_at(n, for_good);
@@ -107,8 +107,7 @@ START_TEST(while_events_come)
 {
     bool for_good = _i % 2, failed = true;
     begin();
-    evbus_sub *sub = bus_subscribe(bus, "t", kinds[_i / 2], handle_count, &handled);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    must_subscribe(bus, "t", kinds[_i / 2], handle_count, &handled);
     for (int n = 0; failed; n++) {
         int before = atomic_load(&handled);
         failing_at(n, for_good);
@@ -179,8 +178,7 @@ START_TEST(answered)
     bool for_good = _i % 2, failed = true;
     begin();
     evbus *other = server_bus(server, "reconnect.backoff.max", "10ms", NULL);
-    evbus_sub *sub = bus_subscribe(other, "ask", NULL, reply, &other);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    must_subscribe(other, "ask", NULL, reply, &other);
     for (int n = 0; failed; n++) {
         failing_at(n, for_good);
         int rc = calls[_i / 2]();

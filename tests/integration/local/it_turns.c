@@ -1,6 +1,7 @@
 /* it_turns.c - slow handlers take turns: for scarce room, and for the loop. */
 #include "harness/bus.h"
 #include "harness/middle.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -10,8 +11,7 @@
 static void subscribe(evbus *bus, const char *type, const char *options, evbus_event_fn handler,
                       void *user)
 {
-    evbus_sub *sub = bus_subscribe(bus, type, options, handler, user);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, type, options, handler, user);
 }
 
 static void publish_jobs(evbus *bus, int count)

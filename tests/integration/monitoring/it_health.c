@@ -1,6 +1,7 @@
 /* it_health.c - health, metrics and status reports while a subscription cannot receive. */
 #include "bus/bus.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/program.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -71,7 +72,7 @@ static void expect_healthy(evbus_sub *sub)
 {
     expect_health("\"status\":\"healthy\"");
     expect_health("\"reason\":null,\"redis\"");
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_confirm(sub);
     ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
 }
 
@@ -223,7 +224,7 @@ START_TEST(hung_workers_degrade_a_member_without_timeout)
     expect_count(&handled, 2, SOON);
     atomic_fetch_sub(&bus->workers.progress_ms, EVB_WORKERS_HUNG_MS);
     expect_degraded(sub, EVBUS_ETIMEDOUT, "group g of a: all workers");
-    ck_assert_int_eq(evbus_sub_wait(patient, suite_patience(SOON)), 0);
+    must_confirm(patient);
     atomic_store(&released, 2);
     expect_healthy(sub);
     end();
@@ -258,8 +259,7 @@ START_TEST(standby_is_healthy)
 {
     begin(NULL, "", NULL, NULL);
     evbus *old = server_bus(server, "lease.ttl", "60s", NULL);
-    evbus_sub *holder = bus_subscribe(old, "a", "durable=d", handle_count, &handled);
-    ck_assert_int_eq(evbus_sub_wait(holder, suite_patience(SOON)), 0);
+    must_subscribe(old, "a", "durable=d", handle_count, &handled);
     evbus_sub *sub = bus_subscribe(bus, "a", "durable=d", handle_count, &handled);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), EVBUS_EDENIED);
     ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);

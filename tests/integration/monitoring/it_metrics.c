@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/http.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -118,8 +119,7 @@ END_TEST
 
 START_TEST(group_labels_are_escaped)
 {
-    evbus_sub *sub = bus_subscribe(bus, "glob:job[\\-_]*", "group=g", handle_count, &handled);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "glob:job[\\-_]*", "group=g", handle_count, &handled);
     expect_value("group_dead_total", "group=\"g\",type=\"glob:job[\\\\-_]*\"", 0);
 }
 END_TEST

@@ -2,6 +2,7 @@
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/program.h"
 #include "harness/sentinel.h"
 #include "harness/suite.h"
@@ -68,8 +69,7 @@ static void expect_json(json_t *json, const char *path, const char *expected)
 
 static void subscribe(evbus *bus, const char *pattern, const char *options)
 {
-    evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_count, &handled);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_subscribe(bus, pattern, options, handle_count, &handled);
 }
 
 static void check_topology(const char *url, const char *sharding)
@@ -256,7 +256,7 @@ START_TEST(a_small_backlog_has_a_lag)
     evbus *slow = SERVICE("slow", NULL), *tool = SERVICE("tool", "bus.role", "guest", NULL);
     evbus_queue *queue = evbus_queue_open(slow, NULL);
     evbus_sub *pulled = evbus_queue_subscribe(queue, "remote", NULL, 0);
-    ck_assert_int_eq(evbus_sub_wait(pulled, suite_patience(SOON)), 0);
+    must_confirm(pulled);
     bus_subscribe(slow, "own", "scope=local deliver=workers", block_loop, NULL);
     bus_publish(slow, "own", NULL);
     bus_publish(slow, "own", NULL);
@@ -372,7 +372,7 @@ START_TEST(tool_shows_losses_leaders_and_retention)
     evbus_sub *leader = bus_subscribe(shop, "tick", "leader=cron", handle_count, &handled);
     evbus_queue *queue = evbus_queue_open(mail, "size=4 full=drop-oldest");
     evbus_sub *sub = evbus_queue_subscribe(queue, "order.paid", NULL, 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     ck_assert(until(sub_is_leading, leader, SOON));
     for (int i = 0; i < 10; i++)
         bus_publish(shop, "order.paid", NULL);

@@ -2,6 +2,7 @@
  * similar one that works gets none. */
 #include "harness/bus.h"
 #include "harness/callbacks.h"
+#include "harness/must.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <pthread.h>
@@ -154,8 +155,7 @@ START_TEST(observer_is_not_blamed_for_a_remote_responder)
     arrived = finished = blamed = 0;
     struct server *server = server_start(NULL);
     evbus *remote = server_bus(server, NULL);
-    evbus_sub *silent = bus_subscribe(remote, "price.get", NULL, handle_count, &calls);
-    ck_assert_int_eq(evbus_sub_wait(silent, suite_patience(SOON)), 0);
+    must_subscribe(remote, "price.get", NULL, handle_count, &calls);
     watch(server_bus(server, "bus.mode", "hybrid", "workers", "1", NULL));
     bus_subscribe(bus, "order", "deliver=workers", ask_price, &together);
     bus_subscribe(bus, "price.*", "deliver=workers", handle_count, &calls);
@@ -448,8 +448,7 @@ START_TEST(follower_has_no_polls_to_lose)
     ck_assert(until(sub_is_leading, bus_subscribe(leader, "task", "leader=a", handle_count, &polls),
                     SOON));
     watch(server_bus(server, "lease.ttl", "60s", NULL));
-    evbus_sub *sub = bus_subscribe(bus, "task", "leader=a poll=10ms", handle_count, &polls);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    evbus_sub *sub = must_subscribe(bus, "task", "leader=a poll=10ms", handle_count, &polls);
     server_kill(server);
     ck_assert(until(has_been_refused, sub, SOON));
     LOGGED(0, "away=");

@@ -7,6 +7,7 @@
  */
 #include "harness/bus.h"
 #include "harness/callbacks.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -132,7 +133,7 @@ static void start(const struct worker *which, evbus *on)
     queue = worker->pull ? evbus_queue_open(bus, NULL) : NULL;
     sub = queue ? evbus_queue_subscribe(queue, "job", worker->options, 0)
                 : evbus_subscribe(bus, "job", worker->options, handle, NULL);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_confirm(sub);
     if (queue)
         ck_assert_int_eq(pthread_create(&consumer, NULL, consume, NULL), 0);
 }
@@ -280,7 +281,7 @@ START_TEST(successor_in_the_same_process_waits_for_the_checkpoint)
     send_inputs(3, 4);
     ck_assert(!watch_count(&calls, 4, 100));
     server_run(far);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_confirm(sub);
     expect_count(&calls_of[3], 1, SOON);
     stop();
     expect_each(4, 1);
@@ -363,7 +364,7 @@ START_TEST(completed_cause_does_not_replace_the_input)
     bus = open_bus(NULL, NULL);
     queue = evbus_queue_open(bus, NULL);
     sub = evbus_queue_subscribe(queue, "job", "group=g ack=call", 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     send_inputs(0, 2);
     for (int i = 0; i < 2; i++)
         ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &jobs[i], NULL), 1);
@@ -512,7 +513,7 @@ START_TEST(blocked_subscription_does_not_block_its_queue)
     queue = evbus_queue_open(bus, NULL);
     sub = evbus_queue_subscribe(queue, "job", "group=g", 0);
     evbus_sub *other = evbus_queue_subscribe(queue, "other", NULL, 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     send_inputs(0, 3);
     expect_stat(bus, "group_deliveries", 3, SOON);
     bus_publish(bus, "other", NULL);
@@ -546,7 +547,7 @@ START_TEST(second_consumer_of_a_durable_queue_gets_a_warning)
     ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
     queue = evbus_queue_open(bus, NULL);
     sub = evbus_queue_subscribe(queue, "job", "durable=d", 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     send_inputs(0, 2);
     ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
     ck_assert_int_eq(pthread_create(&consumer, NULL, pull_once, NULL), 0);

@@ -1,7 +1,9 @@
 /* it_coalesce.c - publish.coalesce: events that wait together go as one message, and arrive as if each
  * had come alone. tests/variants/coalesce.sh runs other programs with that setting. */
 #include "harness/bus.h"
+#include "harness/commandstats.h"
 #include "harness/middle.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/stream.h"
@@ -73,11 +75,7 @@ static void expect_all(int last)
 
 static long messages(void)
 {
-    char *stats = server_text(server, "INFO commandstats");
-    const char *at = strstr(stats, "cmdstat_publish:calls=");
-    long calls = at ? strtol(strchr(at, '=') + 1, NULL, 10) : 0;
-    free(stats);
-    return calls;
+    return (long)server_calls(server, "publish");
 }
 
 static const char *const histories[] = {"yes", "no"};
@@ -156,8 +154,7 @@ static const struct {
 
 static void join(int kind, evbus_event_fn fn, void *user)
 {
-    evbus_sub *member = bus_subscribe(to, groups[kind].pattern, groups[kind].options, fn, user);
-    ck_assert_int_eq(evbus_sub_wait(member, suite_patience(SOON)), 0);
+    must_subscribe(to, groups[kind].pattern, groups[kind].options, fn, user);
 }
 
 static void publish_jobs(int first, int last)

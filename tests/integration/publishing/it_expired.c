@@ -1,6 +1,7 @@
 /* it_expired.c - requests whose deadline passes before a handler starts: groups and claims settle
  * them once and count them. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -85,8 +86,7 @@ static const char *const members[] = {"group=g", "group=g deliver=workers"};
 
 START_TEST(expired_in_redis)
 {
-    evbus_sub *sub = bus_subscribe(bus, "price", members[_i], handle, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "price", members[_i], handle, NULL);
     released = 1;
     ck_assert_int_eq(evbus_group_pause(bus, "price", "g", suite_patience(SOON)), 1);
     publish_first_job();
@@ -102,8 +102,7 @@ static const char *const busy[] = {"group=g deliver=workers", "group=g deliver=w
 
 START_TEST(expired_behind_a_handler)
 {
-    evbus_sub *sub = bus_subscribe(bus, "price", busy[_i], handle, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "price", busy[_i], handle, NULL);
     publish_first_job();
     expect_count(&handled, 1, SOON);
     int64_t deadline_ms = now_wall_us() / 1000 + TIMEOUT_MS;
@@ -131,7 +130,7 @@ START_TEST(expired_in_a_queue)
 {
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "price", pulled[_i], 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     publish_first_job();
     complete_next(queue, "1");
     int64_t deadline_ms = now_wall_us() / 1000 + TIMEOUT_MS;
@@ -147,8 +146,7 @@ END_TEST
 
 START_TEST(entry_without_an_event)
 {
-    evbus_sub *sub = bus_subscribe(bus, "price", "group=g", handle, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "price", "group=g", handle, NULL);
     server_command(server, "XADD " STREAM " * other field");
     ck_assert(until(is_settled, NULL, SOON));
     ck_assert_int_eq(evbus_stat(bus, "decode_errors"), 1);

@@ -2,6 +2,7 @@
  * and get all that follows. */
 #include "harness/bus.h"
 #include "harness/middle.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -46,8 +47,7 @@ static void begin(const char *options)
     recorder_init(&seen);
     bus_subscribe(to, "evbus.gap", NULL, on_gap, NULL);
     if (options) {
-        evbus_sub *sub = bus_subscribe(to, "t.*", options, recorder_handle, &seen);
-        ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+        must_subscribe(to, "t.*", options, recorder_handle, &seen);
     }
 }
 
@@ -135,8 +135,8 @@ START_TEST(by_two_names)
     begin("");
     evbus_sub *sub = bus_subscribe(to, "t.a", NULL, handle_count, &ignored);
     evbus_sub *glob = bus_subscribe(to, "glob:t?a", NULL, handle_count, &ignored);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
-    ck_assert_int_eq(evbus_sub_wait(glob, suite_patience(SOON)), 0);
+    must_confirm(sub);
+    must_confirm(glob);
     int count = times(sizes[_i], 2);
     for (int n = 0; n < count; n++)
         publish_large(sizes[_i]);

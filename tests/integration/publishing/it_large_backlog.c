@@ -1,6 +1,7 @@
 /* it_large_backlog.c - more large events at once than one reply of Redis may hold: all of them
  * arrive. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -56,8 +57,7 @@ static void expect_received(int count)
 static void create_group(const char *pattern, const char *options)
 {
     evbus *first = open_bus();
-    evbus_sub *sub = bus_subscribe(first, pattern, options, recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(first, pattern, options, recorder_handle, &seen);
     /* Redis could give the next event to the read of a member that was only freed. */
     ck_assert_int_eq(evbus_close(first, suite_patience(SOON)), 0);
     bus_end(first);

@@ -2,6 +2,7 @@
  * whoever has put them away and whoever is there then. */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -191,8 +192,7 @@ START_TEST(as_any_other_event)
     atomic_int jobs = 0;
     begin(NULL);
     evbus *bus = server_bus(server, NULL), *crew = server_bus(server, NULL);
-    evbus_sub *member = bus_subscribe(crew, "t", "group=crew", handle_count, &jobs);
-    ck_assert_int_eq(evbus_sub_wait(member, SOON), 0);
+    must_subscribe(crew, "t", "group=crew", handle_count, &jobs);
     bus_subscribe(bus, "t", NULL, note, &seen);
     expect_connected(bus, SOON);
     int64_t due_us = now_wall_us() + 200000;

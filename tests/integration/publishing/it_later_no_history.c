@@ -1,5 +1,6 @@
 /* it_later_no_history.c - scheduled events where the connected buses have history.enabled=no. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -20,8 +21,7 @@ static evbus *start_worker(void)
 {
     evbus *bus = server_bus(server, "history.enabled", "no", "history.max.events", "1",
                             "redis.ping.interval", "10m", NULL);
-    evbus_sub *sub = bus_subscribe(bus, "job", "group=g", handle_count, &calls);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "job", "group=g", handle_count, &calls);
     return bus;
 }
 

@@ -5,6 +5,7 @@
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -87,8 +88,7 @@ START_TEST(backlog_limit_does_not_discard_restored_events)
 {
     struct server *server = server_start(NULL);
     evbus *to = server_bus(server, NULL);
-    evbus_sub *sub = bus_subscribe(to, types[0], "group=g", recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(to, types[0], "group=g", recorder_handle, &seen);
     ck_assert_int_eq(evbus_group_limit(to, types[0], "g", 2, suite_patience(SOON)), 1);
     evbus *from = OFFLINE(nowhere, NULL);
     for (int n = 1; n <= EACH; n++) {
@@ -129,8 +129,7 @@ START_TEST(earlier_refusal_stands_and_causes_a_gap)
     char copy[sizeof file + 8];
     struct server *server = server_start(NULL);
     evbus *to = server_bus(server, "redis.ping.interval", "200ms", NULL);
-    evbus_sub *sub = bus_subscribe(to, types[0], "group=g", recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(to, types[0], "group=g", recorder_handle, &seen);
     ck_assert_int_eq(evbus_group_pause(to, types[0], "g", suite_patience(SOON)), 1);
     ck_assert_int_eq(evbus_group_limit(to, types[0], "g", 1, suite_patience(SOON)), 1);
     evbus *from = server_bus(server, "outbox.file", file, "redis.ping.timeout", "30s", NULL);

@@ -4,6 +4,7 @@
  * and it_chain.c have the rows about a lack of room.
  */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -128,7 +129,7 @@ static void run_worker(const char *options, void (*work)(const struct row *), co
 {
     evbus *bus = server_bus(server, "lease.ttl", "1m", NULL);
     evbus_sub *sub = evbus_subscribe(bus, "job", options, handle, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     int before = calls;
     bus_publish(bus, "job", NULL);
     expect_count(&calls, before + 1, SOON);

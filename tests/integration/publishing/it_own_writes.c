@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/middle.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -128,8 +129,7 @@ START_TEST(from_a_handler)
     static const char *const options[] = {NULL, "deliver=inline", "deliver=workers", "group=g"};
     atomic_int done = 0;
     connect_directly();
-    evbus_sub *sub = bus_subscribe(bus, "order", options[_i], schedule_and_cancel, &done);
-    ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
+    must_subscribe(bus, "order", options[_i], schedule_and_cancel, &done);
     bus_publish(bus, "order", "1");
     ck_assert_int_eq(result_of(&done), 1);
     expect_only(NULL);

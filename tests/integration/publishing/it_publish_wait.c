@@ -1,5 +1,6 @@
 /* it_publish_wait.c - publish.wait: a publisher waits for room instead of losing events. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -130,8 +131,7 @@ START_TEST(remote_events_arrive_whole)
         snprintf(path, sizeof path, "%s/outbox", suite_folder());
     server = server_start(NULL);
     evbus *receiver = server_bus(server, NULL);
-    evbus_sub *sub = bus_subscribe(receiver, "t", NULL, check_order, NULL);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(receiver, "t", NULL, check_order, NULL);
     bus = server_bus(server, "publish.wait", "10m", "outbox.events", "100", "outbox.bytes", "1MiB",
                      "outbox.file", path, NULL);
     publish_from_threads();

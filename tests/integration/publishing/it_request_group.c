@@ -1,5 +1,6 @@
 /* it_request_group.c - requests whose responder is a member of a group, and fails. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -205,7 +206,7 @@ START_TEST(last_attempt_follows_the_deadline)
     evbus_queue *queue = evbus_queue_open(service, NULL);
     evbus_sub *sub =
         evbus_queue_subscribe(queue, "ask", _i ? "group=g ack=explicit" : "group=g ack=call", 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     connect_caller();
     ask("ask", &result);
 

@@ -6,6 +6,7 @@
 #include "base/map.h"
 #include "harness/bus.h"
 #include "harness/callbacks.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -120,7 +121,7 @@ static void start(const char *options, evbus *on)
     queue = strstr(options, "ack=") ? evbus_queue_open(bus, NULL) : NULL;
     sub = queue ? evbus_queue_subscribe(queue, pattern, options, 0)
                 : evbus_subscribe(bus, pattern, options, handle, NULL);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_confirm(sub);
     if (queue)
         ck_assert_int_eq(pthread_create(&consumer, NULL, consume, NULL), 0);
 }
@@ -478,7 +479,7 @@ START_TEST(pull_of_several_jobs_gets_smaller)
     bus = target = open_bus(server, "outbox.full", "reject");
     queue = evbus_queue_open(bus, NULL);
     sub = evbus_queue_subscribe(queue, "job.run", "group=g retries=0 ack=call", 0);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_confirm(sub);
     send_inputs(0, INPUTS);
     fan_out = 8;
     for (struct wait wait = wait_for(SOON); evbus_queue_stat(queue, "queued") < INPUTS;)

@@ -1,6 +1,7 @@
 /* it_trust.c - what stands in a message is its publisher's word: a place in the history that is not
  * there yet, the number of another bus. It costs nobody an event, now or after a restart. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
@@ -44,8 +45,7 @@ static void end(void)
 
 static void listen(const char *options)
 {
-    evbus_sub *sub = bus_subscribe(to, "t.*", options, recorder_handle, &seen);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_subscribe(to, "t.*", options, recorder_handle, &seen);
 }
 
 static void publish(int count, int flags)

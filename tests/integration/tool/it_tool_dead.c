@@ -1,5 +1,6 @@
 /* it_tool_dead.c - evbus dead and evbus groups, run as an operator would. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/program.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -42,9 +43,7 @@ static void begin(void)
     program_set_patience();
     bus = server_bus(server, "bus.name", "shop", NULL);
     for (int i = 0; i < 2; i++) {
-        evbus_sub *sub = bus_subscribe(bus, "job.new",
-                                       i ? "group=b retries=0" : "group=a retries=0", handle, NULL);
-        ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+        must_subscribe(bus, "job.new", i ? "group=b retries=0" : "group=a retries=0", handle, NULL);
     }
     bus_publish(bus, "job.new", "{\"x\":\"\\u0007\"}");
     for (struct wait w = wait_for(SOON); letters() < 2 && wait_more(&w);)

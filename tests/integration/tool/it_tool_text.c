@@ -1,5 +1,6 @@
 /* it_tool_text.c - text in and out of the evbus tool: control characters, secrets, durations. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/program.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -107,8 +108,7 @@ START_TEST(binary_reply_is_escaped_only_on_a_terminal)
 {
     char command[300];
     evbus *bus = server_bus(server, NULL);
-    evbus_sub *sub = bus_subscribe(bus, "get", NULL, answer_with_bytes, bus);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "get", NULL, answer_with_bytes, bus);
     struct program *program = RUN("request", "-W", "30s", "get");
     ck_assert_str_eq(program->out, "one\033[31m\ntwo");
     program_free(program);

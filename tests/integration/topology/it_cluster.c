@@ -5,6 +5,7 @@
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -34,8 +35,7 @@ START_TEST(one_master)
     evbus *from = server_bus(cluster.node[0], NULL);
     evbus *to = server_bus(cluster.node[0], "lease.ttl", "60s", NULL);
     for (size_t i = 0; i < EVB_COUNT(shared); i++) {
-        evbus_sub *sub = bus_subscribe(to, "t", shared[i], handle_count, &counts[i]);
-        ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+        must_subscribe(to, "t", shared[i], handle_count, &counts[i]);
     }
     bus_subscribe(to, "ping", NULL, handle_ping, to);
     expect_connected(to, SOON);
@@ -83,8 +83,7 @@ static void warm_up(evbus *bus[NODES])
     for (int to = 0; to < NODES; to++)
         for (int from = 0; from < NODES; from++) {
             snprintf(type, sizeof type, "warm.%d", from);
-            evbus_sub *sub = bus_subscribe(bus[to], type, NULL, handle_count, &came[to][from]);
-            ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+            evbus_sub *sub = must_subscribe(bus[to], type, NULL, handle_count, &came[to][from]);
             struct wait wait = wait_for(SOON);
             do
                 bus_publish(bus[from], type, "{}");

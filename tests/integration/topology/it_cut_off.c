@@ -5,6 +5,7 @@
  */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -47,8 +48,7 @@ static void publish(evbus *bus, const char *type, int flags, int delay_ms)
 
 static void join(evbus *bus, atomic_int *handled)
 {
-    evbus_sub *sub = bus_subscribe(bus, "job", "group=g", handle_count, handled);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, "job", "group=g", handle_count, handled);
 }
 
 /* ---- the failover window ---- */

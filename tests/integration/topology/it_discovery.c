@@ -5,6 +5,7 @@
  */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/server.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -345,9 +346,7 @@ START_TEST(masters_behind_one_port_are_selected_by_sni)
         /* A group has a connection of its own. */
         for (int i = 0; i < 8; i++) {
             const char *type = text_of("job%zu.%d", k, i);
-            evbus_sub *sub =
-                bus_subscribe(bus, type, text_of("group=g%zu%d", k, i), handle_count, &count);
-            ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+            must_subscribe(bus, type, text_of("group=g%zu%d", k, i), handle_count, &count);
             bus_publish(bus, type, "1");
         }
         expect_count(&count, 8, SOON);

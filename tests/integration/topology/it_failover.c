@@ -2,6 +2,7 @@
  * other bus once and in order, also those that its replicas never had. Then the history has it, too:
  * a subscriber that was away would read it there. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/sentinel.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -53,7 +54,7 @@ static void begin_slow(void)
     slow.queue = evbus_queue_open(to, "size=100");
     slow.sub = evbus_queue_subscribe(slow.queue, "traffic.*", NULL, 0);
     ck_assert_ptr_nonnull(slow.sub);
-    ck_assert_int_eq(evbus_sub_wait(slow.sub, suite_patience(SOON)), 0);
+    must_confirm(slow.sub);
 }
 
 static void end_slow(int64_t sum, const int *published)
@@ -80,8 +81,7 @@ static void begin(const char *window)
     expect_connected(from, SOON);
     expect_connected(to, SOON);
     recorder_init(&recorder);
-    evbus_sub *sub = bus_subscribe(to, "traffic.*", NULL, recorder_handle, &recorder);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(to, "traffic.*", NULL, recorder_handle, &recorder);
     begin_slow();
     traffic = traffic_start(from, PACE_US);
 }

@@ -1,6 +1,7 @@
 /* it_forgotten.c - what a publisher reports when Redis has forgotten its events or a group. */
 #include "harness/bus.h"
 #include "harness/clock.h"
+#include "harness/must.h"
 #include "harness/program.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -104,8 +105,7 @@ static int flush(void)
 
 static void join(evbus *member, const char *pattern)
 {
-    evbus_sub *sub = bus_subscribe(member, pattern, "group=g", handle_count, &handled);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(member, pattern, "group=g", handle_count, &handled);
 }
 
 static void create_group(const char *pattern)

@@ -2,6 +2,7 @@
  * moving it leaves open connections alone. */
 #include "base/clock.h"
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/stream.h"
@@ -111,8 +112,7 @@ static evbus *open_bus(const char *key, const char *value)
 
 static void record(evbus *bus, const char *type, const char *options)
 {
-    evbus_sub *sub = bus_subscribe(bus, type, options, recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(bus, type, options, recorder_handle, &seen);
 }
 
 static void publish(evbus *bus, const char *type, int publisher, int first, int last)

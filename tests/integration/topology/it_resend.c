@@ -5,6 +5,7 @@
  */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/commandstats.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -142,16 +143,6 @@ START_TEST(restored_events_get_the_window)
 }
 END_TEST
 
-static long calls_of(struct server *server, const char *command)
-{
-    char name[40], *stats = server_text(server, "INFO commandstats");
-    int length = snprintf(name, sizeof name, "cmdstat_%s:calls=", command);
-    const char *found = strstr(stats, name);
-    long calls = found ? strtol(found + length, NULL, 10) : 0;
-    free(stats);
-    return calls;
-}
-
 static bool is_refused(void *bus)
 {
     char *health = evbus_health_json(bus);
@@ -170,9 +161,9 @@ START_TEST(window_stands_still_while_the_master_refuses)
     publish(bus, 11, 11);
     ck_assert(until(is_refused, bus, SOON));
     for (int step = 0; step < 90; step++) {
-        long beats = calls_of(master, "hello");
+        long long beats = server_calls(master, "hello");
         ck_assert_int_ge(evbus_clock_advance(500, NULL, NULL), 0);
-        for (struct wait w = wait_for(SOON); calls_of(master, "hello") == beats;)
+        for (struct wait w = wait_for(SOON); server_calls(master, "hello") == beats;)
             ck_assert(wait_more(&w));
     }
     roll_back();
@@ -260,7 +251,7 @@ static long waits_at_claim;
 static void on_claim(int result, void *node)
 {
     ck_assert_int_ge(result, 0);
-    waits_at_claim = calls_of(node, "wait");
+    waits_at_claim = server_calls(node, "wait");
     claimed = 1;
 }
 
@@ -279,7 +270,7 @@ START_TEST(partitions_share_one_wait)
     }
     ck_assert_int_eq(evbus_flush(bus, 200), EVBUS_ETIMEDOUT);
     ck_assert_int_eq(evbus_claim_async(bus, "key", 60000, on_claim, cluster.node[0]), 0);
-    long waits = calls_of(cluster.node[0], "wait");
+    long long waits = server_calls(cluster.node[0], "wait");
     expect_count(&claimed, 1, SOON);
     ck_assert_int_le(waits_at_claim - waits, 5);
     evbus_close(bus, 0);

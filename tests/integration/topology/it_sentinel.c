@@ -1,6 +1,7 @@
 /* it_sentinel.c - real Sentinels: a bus finds the master, and follows it through failovers by
  * command, by the death of the master, and by its silence. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/sentinel.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -45,8 +46,7 @@ static void begin(void)
     expect_connected(to, SOON);
     atomic_store(&seen, 0);
     bus_subscribe(from, "evbus.mode", NULL, on_mode, NULL);
-    evbus_sub *sub = bus_subscribe(to, "t", NULL, handle_count, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(to, "t", NULL, handle_count, &seen);
 }
 
 static void end(void)

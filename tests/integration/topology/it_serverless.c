@@ -2,6 +2,7 @@
  * commands, whose scripts have the limits of harness/serverless.lua. */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -70,9 +71,7 @@ START_TEST(settings_of_the_manual_deliver_events)
     evbus *worker = bus_with("cluster.nodes", address, "cluster.patterns", "yes", NULL);
     evbus *publisher = bus_with("cluster.nodes", address, NULL);
     for (int i = 0; i < COUNT; i++) {
-        evbus_sub *sub = bus_subscribe(worker, subscriptions[i][0], subscriptions[i][1],
-                                       handle_count, &handled[i]);
-        ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+        must_subscribe(worker, subscriptions[i][0], subscriptions[i][1], handle_count, &handled[i]);
     }
     evbus_event *event = evbus_event_new("order.paid");
     ck_assert_int_eq(evbus_event_set_delay(event, 50), 0);

@@ -3,6 +3,7 @@
  * missing. */
 #include "harness/bus.h"
 #include "harness/gap.h"
+#include "harness/must.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/stream.h"
@@ -116,8 +117,7 @@ START_TEST(what_only_the_new_one_has)
     const char *options = ways[_i % 5];
     int more = after[_i / 5];
     begin();
-    evbus_sub *sub = bus_subscribe(to, "t", options, recorder_handle, &seen);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(to, "t", options, recorder_handle, &seen);
     for (int n = 0; n < 100; n += 10) { /* it remembers places, the later ones not for long */
         publish(on_old, 0, n + 1, n + 10);
         expect_seen(0, n + 10);

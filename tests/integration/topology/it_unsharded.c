@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/cluster.h"
+#include "harness/must.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include "redis/topology/slot.h"
@@ -39,8 +40,7 @@ static evbus *open_bus(const char *key, const char *value)
 
 static void subscribe(evbus *bus, const char *options, evbus_event_fn fn, void *user)
 {
-    evbus_sub *sub = bus_subscribe(bus, "shop.*", options, fn, user);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must_subscribe(bus, "shop.*", options, fn, user);
 }
 
 /* Counts the events while their data is 0, 1, 2 and so on. */
@@ -97,8 +97,7 @@ START_TEST(clients_of_other_nodes_take_part)
     expect_count(&there, 2, SOON);
 
     evbus_event *question = evbus_event_new("price"), *unheard = evbus_event_new("nobody");
-    evbus_sub *sub = bus_subscribe(plain, "price", NULL, handle_ping, plain);
-    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    must_subscribe(plain, "price", NULL, handle_ping, plain);
     evbus_event *reply = evbus_request(bus, question, suite_patience(SOON));
     ck_assert_msg(reply != NULL, "%s", evbus_last_error());
     ck_assert_ptr_null(evbus_request(bus, unheard, 100));
