@@ -402,6 +402,8 @@ static bool queue_push(evbus_queue *queue, struct evb_fifo_item item, unsigned h
     }
     if (limit && limit->all_put)
         return give_back(queue, item, true);
+    if (item.sub->extra->feeds_group && evb_position_is_none(item.event->position))
+        return give_back(queue, item, true); /* only stored events reach a group */
     if (how & EVB_MAY_LAG && !has_room(queue, item.event, &slow)) {
         give_back(queue, item, false);
         if (slow)

@@ -127,8 +127,14 @@ static int fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
     if (!error[0] && !evb_redis_has_several_masters(&claims->part->redis))
         return 0;
     evb_claims_explain(sub->keeper, error, cause, sizeof cause);
-    snprintf(why, EVB_REASON_TEXT, "Redis refuses the claims of %.160s: %s", sub->entry->pattern,
-             cause);
+    if (evb_redis_has_several_masters(&claims->part->redis))
+        snprintf(why, EVB_REASON_TEXT, "Redis refuses the claims of %.160s: %s",
+                 sub->entry->pattern, cause);
+    else
+        snprintf(
+            why, EVB_REASON_TEXT,
+            "Redis refused the last claim of %.120s (reported until the next claim succeeds): %s",
+            sub->entry->pattern, cause);
     return EVB_ONLY_DEGRADES;
 }
 

@@ -841,6 +841,7 @@ START_TEST(refused_claims_degrade_health_until_one_succeeds)
         ck_assert(wait_more(&wait));
     ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);
     server_command(server, "ACL SETUSER poor +set");
+    ck_assert(has_status(poor, "degraded", "until the next claim succeeds"));
     publish_many(poor, 2, 2);
     expect_stat(poor, "claims_won", 1, SOON);
     ck_assert(has_status(poor, "healthy", ""));

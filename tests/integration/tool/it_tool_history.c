@@ -351,7 +351,7 @@ START_TEST(stored)
     ck_assert_str_eq(told(program->out, "  s"),
                      "  shop         order.new 1|  store        order.packed 4|");
     contains(program->out, "  billing      order.charged 2\n");
-    contains(program->err, "no event records its cause: set correlation.inherit=yes");
+    contains(program->err, "no event records its cause: if handlers published");
     program_free(program);
     program = run(0, NULL, "history", "--json", "--type", "*.packed", NULL);
     contains(program->out, "\"source\":\"store\"");
