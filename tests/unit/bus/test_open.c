@@ -119,6 +119,24 @@ START_TEST(gives_up_and_is_told_to_try)
 }
 END_TEST
 
+/* Each delay is random, but all eight are under a minute only once in 10^14 runs. */
+START_TEST(backoff_settings_decide_the_delay)
+{
+    int long_delays = 0;
+    scripted_listen(server, false);
+    bus = open_on(true, "reconnect.backoff", "1h", "reconnect.backoff.max", "1h", NULL);
+    for (int failures = 1; failures <= 8; failures++) {
+        while (evbus_stat(bus, "connect_errors") < failures)
+            event_base_loop(base, EVLOOP_ONCE);
+        int64_t delay_ms = evbus_stat(bus, "retry_in_ms");
+        ck_assert_int_le(delay_ms, 3600000);
+        long_delays += delay_ms > 60000;
+        ck_assert_int_eq(evbus_reconnect(bus), 0);
+    }
+    ck_assert_int_gt(long_delays, 0);
+}
+END_TEST
+
 START_TEST(needs_no_redis)
 {
     bus = open_on(false, NULL);
@@ -308,6 +326,7 @@ int main(void)
     tcase_add_loop_test(tests, says_what_happens, 0, 2);
     tcase_add_test(tests, tells_the_outbox);
     tcase_add_test(tests, gives_up_and_is_told_to_try);
+    tcase_add_test(tests, backoff_settings_decide_the_delay);
     tcase_add_test(tests, needs_no_redis);
     tcase_add_loop_test(tests, logs, 0, EVBUS_LOG_DEBUG + 1);
     tcase_add_test(tests, neighbours);

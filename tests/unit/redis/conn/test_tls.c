@@ -209,6 +209,14 @@ static const struct {
      TLS1_3_VERSION,
      NULL},
     {"1.2", "redis.test", {.alt = "DNS:redis.test"}, 0, EVB_TLS_FULL, 0, TLS1_2_VERSION, NULL},
+    {"partial wildcard",
+     "one.redis.test",
+     {.alt = "DNS:o*.redis.test"},
+     0,
+     EVB_TLS_FULL,
+     0,
+     TLS1_3_VERSION,
+     "it is for another name"},
     {"wildcard",
      "one.redis.test",
      {.alt = "DNS:*.redis.test"},
@@ -354,6 +362,22 @@ START_TEST(peer)
                       "%s: %s", peers[_i].what, pair.why);
     ck_assert_int_eq(strstr(lines, "tls.verify=none: the server") != NULL,
                      set.verify == EVB_TLS_NONE);
+    pair_close(&pair);
+}
+END_TEST
+
+START_TEST(alias_needs_a_trusted_issuer)
+{
+    static const struct evb_tls_names names = {"redis.test", "alias.test"};
+    bool is_trusted = _i == 0;
+    struct pair pair;
+    struct evb_tls_settings set = settings();
+    struct cert_wish wish = {
+        .name = "s", .alt = "DNS:alias.test", .issuer = is_trusted ? &ca : &other_ca};
+    struct cert server = cert_make("server", wish);
+    pair_open(&pair, &set, &server, TLS1_3_VERSION);
+    pair.io.names = &names;
+    ck_assert_int_eq(handshake(&pair), is_trusted ? 1 : EVBUS_ETLS);
     pair_close(&pair);
 }
 END_TEST
@@ -527,6 +551,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, key_with_a_passphrase);
     tcase_add_test(tests, files_change);
     tcase_add_loop_test(tests, peer, 0, (int)EVB_COUNT(peers));
+    tcase_add_loop_test(tests, alias_needs_a_trusted_issuer, 0, 2);
     tcase_add_test(tests, name_is_asked_for);
     tcase_add_test(tests, bytes_both_ways);
     tcase_add_test(tests, short_records);

@@ -120,6 +120,17 @@ START_TEST(other_policies_keep)
 }
 END_TEST
 
+START_TEST(other_policies_evict_nothing_beyond_the_limit)
+{
+    begin(_i ? EVB_FULL_REJECT : EVB_FULL_DROP_NEWEST, 3, 100000, 0);
+    take(1, 3);
+    evb_account_admit_promised(&account, 10, true);
+    evb_outbox_take(&outbox, item(4, 10));
+    expect("W ");
+    end("f1 f2 f3 w f4 ");
+}
+END_TEST
+
 START_TEST(expiry)
 {
     begin(EVB_FULL_REJECT, 100, 100000, 1000);
@@ -752,6 +763,7 @@ int main(void)
     tcase_add_test(tests, evicts_by_bytes);
     tcase_add_test(tests, reports_evict_nothing);
     tcase_add_test(tests, other_policies_keep);
+    tcase_add_loop_test(tests, other_policies_evict_nothing_beyond_the_limit, 0, 2);
     tcase_add_test(tests, expiry);
     tcase_add_test(tests, tells_what_was_dropped);
     tcase_add_test(tests, written_never_expires);
