@@ -55,6 +55,8 @@ enum evb_flush_loss {
     X(NO_MEMORY, dropped)                                                                          \
     X(UNSUBSCRIBED, dropped)                                                                       \
     X(UNHANDLED, dropped)                                                                          \
+    X(CUT_OFF, dropped)                                                                            \
+    X(CLAIM_CUT_OFF, dropped)                                                                      \
     X(UNREAD, dropped)                                                                             \
     X(STILL_FAILING, failed)                                                                       \
     X(SKIPPED, failed)                                                                             \

@@ -70,6 +70,7 @@ struct evb_closing { /* the progress of close.c; loop only */
     int64_t checked_ms;      /* monotonic: when the steps last ran */
     int64_t running_ms;      /* a clock that leaves out the time for which the loop did not run */
     int64_t untaken_ms;      /* on that clock: since when their backlog has not moved; 0: it has */
+    int64_t free_at_ms; /* on that clock: when evbus_free() stops waiting; 0: it does not wait */
     struct evb_first_send first_send;
 };
 
@@ -122,6 +123,9 @@ struct evbus {
     _Atomic int64_t closing_since_ms;   /* monotonic */
     _Atomic int64_t close_called_ms;    /* monotonic: the call whose timeout ends first */
     atomic_int close_timeout_ms;        /* of that call; 0: there was none */
+    _Atomic int64_t closing_redis_ms;   /* how long it has now been waiting only for Redis */
+    atomic_bool close_timed_out;        /* a call has timed out; a timeout of 0 only polls */
+    atomic_bool is_outlasted;           /* the latest such timeout was due to handlers */
     atomic_bool consumers_refused;      /* the wait for queue consumers is over */
     _Atomic int64_t flights_until_ms;   /* monotonic: the end of the wait for `flights` */
     struct evb_flights flights;         /* of subscriptions with ack=explicit */

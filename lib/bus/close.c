@@ -8,7 +8,8 @@
  *   finish()   phase FAIL, Redis is left, every subscription ends, CLOSED, phase DROP
  * Leases are released after the second flush, so that what the next holder publishes follows what
  * this one did. If DRAINING takes long, a holder that has finished hands over earlier, after a
- * flush of its own. evbus_free() begins with finish().
+ * flush of its own. evbus_free() begins with finish(); if handlers have outlasted a timeout, it
+ * first ends their subscriptions and lets the steps continue for RESULTS_MS.
  */
 #include "bus/close.h"
 #include "base/alloc.h"
@@ -17,6 +18,7 @@
 #include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
+#include "base/minmax.h"
 #include "base/plural.h"
 #include "base/wait.h"
 #include "bus/backpressure.h"
@@ -40,6 +42,7 @@
 enum { REST_MS = 10 };
 enum { INPUTS_MS = 2000, MASTER_MS = 1000 };
 enum { HAND_OVER_MS = 1000 }; /* a shorter close releases all leases together */
+enum { RESULTS_MS = 1000 };   /* in evbus_free(), for the results of the last handlers */
 enum { EXIT_MS = 500 };       /* for the loop to report what the end of the process drops */
 enum { CONNECT_MS = 2000 };   /* with outbox.file: the longest wait for the first connection */
 enum { LOOK_MS = 20 };        /* the longest pause between two checks of a step */
@@ -53,17 +56,19 @@ enum { WAIT_TEXT = EVB_FAULT_TEXT + 160 };
 
 enum cause { FOR_LOOP, FOR_HANDLER, FOR_REDIS, FOR_FOLLOW_UPS }; /* what closing waits for */
 
-/* A group's other members get its backlog. With ack=explicit, evb_explicit_clear() reports it. */
+/* A group's other members get its backlog. With ack=explicit, evb_explicit_clear() reports it, and
+ * after evb_sub_cut_off(), evb_sub_count_skipped() does. */
 static void drop_unhandled(evbus_sub *sub)
 {
     bool plain = sub->source == EVB_SOURCE_BUS;
-    if (sub->source == EVB_SOURCE_GROUP ||
+    if (sub->source == EVB_SOURCE_GROUP || atomic_load(&sub->cut_cause) ||
         (sub->extra->explicit && (plain || atomic_load(&sub->state) == EVB_SUB_ENDED)))
         return;
     int64_t count = evb_sub_unstarted(sub);
     if (plain)
         atomic_fetch_add(&sub->dropped, count);
-    evb_drop(sub->metrics, &(struct evb_drop){EVB_DROP_UNHANDLED, count, .counted = !plain});
+    evb_drop(sub->metrics,
+             &(struct evb_drop){EVB_DROP_UNHANDLED, count, .counted = !plain, .sub = sub});
 }
 
 /* A replay stops when closing begins, and the bus's own events cannot overtake it. A bus that has
@@ -492,11 +497,31 @@ static size_t next_step(struct evbus *bus)
 }
 
 /* A consumer has not stopped if the whole process was suspended or throttled. */
-static void count_running_time(struct evb_closing *closing)
+static void count_running_time(struct evbus *bus)
 {
+    struct evb_closing *closing = &bus->closing;
     int64_t now_ms = evb_clock_mono_ms(), gap_ms = now_ms - closing->checked_ms;
     closing->running_ms += closing->running_ms && gap_ms < GAP_MOST_MS ? gap_ms : GAP_MOST_MS;
     closing->checked_ms = now_ms;
+    if (closing->waits_for != FOR_REDIS && closing->waits_for != FOR_FOLLOW_UPS)
+        atomic_store(&bus->closing_redis_ms, 0);
+    else if (gap_ms < GAP_MOST_MS)
+        atomic_fetch_add(&bus->closing_redis_ms, gap_ms);
+}
+
+static bool has_connection(const struct evbus *bus)
+{
+    EVB_PARTITIONS(bus, part)
+        if (bus->wants_redis && evb_partition_is_ready(part))
+            return true;
+    return false;
+}
+
+static bool must_free_now(const struct evbus *bus)
+{
+    const struct evb_closing *closing = &bus->closing;
+    return closing->free_at_ms &&
+           (closing->running_ms >= closing->free_at_ms || !has_connection(bus));
 }
 
 /* Without OpenSSL, no reply can arrive. Only local work is worth waiting for, and the steps do not
@@ -513,12 +538,12 @@ static void steps_job(struct evb_job *job)
 {
     struct evbus *bus = evb_container(job, struct evbus, closing.job);
     struct evb_closing *closing = &bus->closing;
-    count_running_time(closing);
+    count_running_time(bus);
     while (closing->step < EVB_COUNT(steps) && atomic_load(&bus->state) != EVB_BUS_CLOSED) {
         closing->waits_for = steps[closing->step].waits_for;
         if (!steps[closing->step].run(bus)) {
             atomic_store(&bus->closing_waits_for, closing->waits_for);
-            if (closing->pause_ms > 0 && waits_in_vain(bus))
+            if (must_free_now(bus) || (closing->pause_ms > 0 && waits_in_vain(bus)))
                 break;
             closing->pause_ms += closing->pause_ms < LOOK_MS;
             closing->paused = true;
@@ -530,6 +555,9 @@ static void steps_job(struct evb_job *job)
     }
     finish(bus);
     evb_timer_stop(&closing->timer);
+    if (closing->free_at_ms)
+        evb_loop_post(&bus->loop, &bus->free_job);
+    closing->free_at_ms = 0;
 }
 
 static void on_pause_over(void *bus)
@@ -568,6 +596,7 @@ int evb_closing_init(struct evbus *bus)
 struct closer { /* one call of evbus_close() or evbus_close_async() */
     struct evb_op op;
     int timeout_ms;
+    bool had_handlers;      /* for a callback: has_busy_handlers() at the call */
     int64_t called_ms;      /* monotonic */
     struct evb_timer timer; /* zeroed unless a callback has a timeout */
 };
@@ -603,10 +632,36 @@ static const char *describe_wait(struct evbus *bus, int timeout_ms, char out[WAI
     return out;
 }
 
+/* Whether a handler runs or has a backlog. Queue consumers do not count. Any thread. */
+static bool has_busy_handlers(struct evbus *bus)
+{
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    bool any = false;
+    evb_hazard_barrier();
+    while (evb_walk_next(&walk))
+        any = any || (!walk.sub->queue && (evb_hazard_held(walk.sub) || !evb_sub_idle(walk.sub)));
+    return any;
+}
+
+/* A handler that returns just before the timeout leaves Redis no time either, so the handlers that
+ * were busy at the call count too. Any thread. */
+static void note_timeout(struct evbus *bus, int timeout_ms, bool had_handlers)
+{
+    if (timeout_ms == 0)
+        return;
+    bool is_due_to_redis =
+        atomic_load(&bus->closing_redis_ms) > evb_min(timeout_ms / 2, RESULTS_MS) &&
+        atomic_load(&bus->closing_waits_for) != FOR_HANDLER &&
+        evb_loop_lag_ms(&bus->loop) < BLOCKED_MS;
+    atomic_store(&bus->is_outlasted, !is_due_to_redis && (had_handlers || has_busy_handlers(bus)));
+    atomic_store(&bus->close_timed_out, true);
+}
+
 static void on_closer_timeout(void *user)
 {
     struct closer *closer = user;
     char text[WAIT_TEXT];
+    note_timeout(closer->op.bus, closer->timeout_ms, closer->had_handlers);
     evb_fail(EVBUS_ETIMEDOUT, "%s", describe_wait(closer->op.bus, closer->timeout_ms, text));
     evb_op_end(&closer->op, EVBUS_ETIMEDOUT);
 }
@@ -657,6 +712,7 @@ static int close_with(struct evbus *bus, int timeout_ms, struct evb_caller *call
         return EVBUS_ENOMEM;
     }
     closer->timeout_ms = timeout_ms;
+    closer->had_handlers = fn && timeout_ms > 0 && has_busy_handlers(bus);
     closer->called_ms = evb_clock_mono_ms();
     closer->op.done = fn;
     closer->op.user = user;
@@ -717,6 +773,7 @@ int evbus_close(evbus *bus, int timeout_ms)
         rc = evb_bus_may_wait(bus, "evbus_close", timeout_ms);
     if (rc != 0)
         return rc;
+    bool had_handlers = timeout_ms > 0 && has_busy_handlers(bus);
     struct evb_caller caller;
     evb_caller_init(&caller, bus);
     rc = close_with(bus, timeout_ms, &caller, NULL, NULL);
@@ -725,6 +782,7 @@ int evbus_close(evbus *bus, int timeout_ms)
     if (rc == EVBUS_ETIMEDOUT) {
         char text[WAIT_TEXT];
         evb_fail(rc, "%s; call again, or evbus_free()", describe_wait(bus, timeout_ms, text));
+        note_timeout(bus, timeout_ms, had_handlers);
     } else if (rc == 0) {
         rc = wait_handlers(bus, deadline_ms);
     }
@@ -845,6 +903,32 @@ static void free_now_job(struct evb_job *job)
     finish_and_leave(job, stop_job);
 }
 
+/* The time counts from here, after a running handler on the loop has returned. A worker's handler
+ * must fit into it, because that one may be waiting for the bus to end. */
+static void free_after_results_job(struct evb_job *job)
+{
+    struct evbus *bus = evb_container(job, struct evbus, free_job);
+    if (atomic_load(&bus->state) == EVB_BUS_CLOSED) {
+        free_now_job(job);
+        return;
+    }
+    count_running_time(bus);
+    bus->closing.free_at_ms = bus->closing.running_ms + RESULTS_MS;
+    job->run = free_now_job; /* steps_job() posts it */
+}
+
+/* False: no memory, and handlers can still start. */
+static bool cut_off_handlers(struct evbus *bus)
+{
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk))
+        if (!walk.sub->queue) {
+            evb_sub_cut_off(walk.sub, EVB_DROP_UNHANDLED);
+            evb_sub_leave(walk.sub);
+        }
+    return !walk.failed;
+}
+
 static void free_on_base(struct evbus *bus)
 {
     evb_loop_begin(&bus->loop);
@@ -867,6 +951,8 @@ void evb_bus_free(evbus *bus)
         return;
     }
     bus->free_job.run = later ? free_later_job : free_now_job;
+    if (!later && atomic_load(&bus->is_outlasted) && has_connection(bus) && cut_off_handlers(bus))
+        bus->free_job.run = free_after_results_job;
     evb_loop_post(&bus->loop, &bus->free_job);
     if (later) {
         atomic_store(&bus->free_posted, 1);

@@ -88,6 +88,12 @@ static const struct {
     [EVB_DROP_UNHANDLED] = {"dropped",
                             "let evbus_close() finish before evbus_free(), and keep taking events "
                             "from queues until it has"},
+    [EVB_DROP_CUT_OFF] = {"dropped from the backlog",
+                          "closing had timed out; give it more time, or keep the events in Redis "
+                          "with group= or durable="},
+    [EVB_DROP_CLAIM_CUT_OFF] = {"left to other processes from the backlog",
+                                "closing had timed out, and only a running subscriber can claim "
+                                "them; give it more time, or use group="},
     [EVB_DROP_UNREAD] = {"dropped from the unfinished replay",
                          "wait for the events before closing, or use durable= to resume later"},
     [EVB_DROP_STILL_FAILING] = {"left for a retry after repeated failures in the handler",
@@ -127,7 +133,7 @@ static void take_detail(struct tally *tally, char detail[DETAIL_TEXT])
     int ready = DETAIL_READY;
     if (!atomic_compare_exchange_strong(&tally->detail_state, &ready, DETAIL_BUSY))
         return;
-    bool others = atomic_exchange(&tally->others, false);
+    bool others = atomic_exchange(&tally->others, false) && tally->detail[0];
     snprintf(detail, DETAIL_TEXT, "%.600s%s", tally->detail, others ? " (and others)" : "");
     atomic_store(&tally->detail_state, DETAIL_EMPTY);
 }
@@ -217,7 +223,7 @@ static void describe_connection(const struct evbus *bus, char detail[DETAIL_TEXT
 
 static void describe(const struct evbus *bus, const struct evb_drop *drop, char detail[DETAIL_TEXT])
 {
-    const evbus_sub *sub = drop->sub;
+    const evbus_sub *sub = drop->cause == EVB_DROP_UNHANDLED ? NULL : drop->sub;
     const char *pattern = sub && sub->entry ? sub->entry->pattern : "?";
     const char *of =
         sub && sub->deliver == EVB_DELIVER_QUEUE ? "the queue for" : "the subscription to";
@@ -287,6 +293,28 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
         log_tally(drops, drop->cause, true); /* a short program may exit before the loop runs */
     if (is_first && !atomic_exchange(&drops->posted, true))
         evb_bus_post(bus, &drops->job); /* a closed bus logs the rest when it is freed */
+}
+
+static const char *discarding_call(const struct evbus *bus, enum evb_drop_cause cause)
+{
+    if (cause == EVB_DROP_UNSUBSCRIBED)
+        return "by evbus_unsubscribe()";
+    return atomic_load(&bus->exiting) ? "at process exit" : "by evbus_free()";
+}
+
+/* A backlog is discarded after closing has timed out, so the program had wanted it handled. */
+static void add_cut_off(struct evbus *bus, struct evb_drop drop)
+{
+    const evbus_sub *sub = drop.sub;
+    if (sub && sub->source != EVB_SOURCE_BUS && sub->extra->flow)
+        return; /* the next process resumes at the checkpoint */
+    if (sub && !sub->queue) {
+        drop.detail = discarding_call(bus, drop.cause);
+        drop.cause = EVB_DROP_CUT_OFF;
+    }
+    if (sub && sub->hold)
+        drop.cause = EVB_DROP_CLAIM_CUT_OFF;
+    add(bus, &drop, true, drop.events);
 }
 
 /* ---- losses that subscribers must learn of ---- */
@@ -369,7 +397,10 @@ static void on_drop(struct evb_metrics *metrics, const struct evb_drop *drop)
     evb_states_note_drop(bus, drop);
     int64_t events = drop->batched ? drop->batched : drop->events;
     int64_t unexpected = is_unexpected(bus, drop) ? events - drop->reported : 0;
-    if (!atomic_load(&bus->simulation.is_clearing)) {
+    bool is_discarded = drop->cause == EVB_DROP_UNSUBSCRIBED || drop->cause == EVB_DROP_UNHANDLED;
+    if (is_discarded && atomic_load(&bus->close_timed_out)) {
+        add_cut_off(bus, *drop);
+    } else if (!atomic_load(&bus->simulation.is_clearing)) {
         add(bus, drop, true, unexpected);
         add(bus, drop, false, events - unexpected);
     }

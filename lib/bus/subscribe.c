@@ -1,6 +1,7 @@
 /* subscribe.c - the doors to subscriptions and queues. Any thread. */
 #include "bus/subscribe.h"
 #include "base/alloc.h"
+#include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/wait.h"
@@ -345,6 +346,8 @@ int evbus_unsubscribe(evbus_sub *sub)
     if (sub->limit)
         atomic_store(&sub->limit->let_go, true);
     evb_registry_remove(&bus->registry, sub);
+    if (atomic_load(&bus->close_timed_out))
+        evb_sub_cut_off(sub, EVB_DROP_UNSUBSCRIBED);
     evb_sub_leave(sub);
     if (!sub->extra->explicit) /* whose events may be in flight on this very thread */
         evb_sub_wait_ended(sub, -1);

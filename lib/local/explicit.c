@@ -333,10 +333,8 @@ void evb_explicit_clear(evbus_sub *sub)
     if (sub->source != EVB_SOURCE_BUS || (!unsubscribed && !atomic_load(&flights->closing)))
         return;
     atomic_fetch_add(&sub->dropped, count);
-    if (unsubscribed)
-        evb_drop_local(sub->metrics, EVB_DROP_UNSUBSCRIBED, sub, count);
-    else
-        evb_drop_local(sub->metrics, EVB_DROP_UNHANDLED, NULL, count);
+    evb_drop_local(sub->metrics, unsubscribed ? EVB_DROP_UNSUBSCRIBED : EVB_DROP_UNHANDLED, sub,
+                   count);
 }
 
 void evb_flights_enter(struct evb_flights *flights)

@@ -196,6 +196,7 @@ struct evbus_sub {
     enum evb_source source;
     int full;                    /* EVB_FULL_* */
     atomic_bool discards;        /* it was unsubscribed, and nothing redelivers its backlog */
+    _Atomic uint8_t cut_cause;   /* of evb_sub_cut_off(); 0: none */
     _Atomic uint8_t states;      /* EVB_STATE_* (bus/states.h), as last decided */
     _Atomic uint8_t failure_run; /* consecutive failures up to the last one; saturates */
     _Atomic uint32_t successes_at_failure; /* evb_sub_successes() at the last failure, truncated */
@@ -324,6 +325,10 @@ bool evb_sub_is_spent(const evbus_sub *sub); /* as many calls as its limit allow
 bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event);
 /* Its backlog, including the events that the loop has taken from it and not started. Loop only. */
 int64_t evb_sub_unstarted(evbus_sub *sub);
+/* Precedes evb_sub_leave() after closing has timed out: a handler's backlog is then reported with
+ * `cause`, an enum evb_drop_cause, whatever its source. */
+void evb_sub_cut_off(evbus_sub *sub, int cause);
+void evb_sub_count_skipped(evbus_sub *sub); /* an event's turn has come after the end */
 /* Removes unstarted events from its backlog or queue, because their source takes them back. They do
  * not count as dropped. `selects` sees each event once, oldest first, under the backlog's lock,
  * where the selected ones are also released. It sees neither what hold() keeps nor an event that a

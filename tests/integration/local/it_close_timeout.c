@@ -1,5 +1,5 @@
 /* it_close_timeout.c - a close that times out names what it waits for, and succeeds once that has
- * been put right. */
+ * been put right. Unsubscribing and freeing then send the last results, and report the rest. */
 #include "bus/close.h"
 #include "harness/bus.h"
 #include "harness/soon.h"
@@ -7,6 +7,7 @@
 #include "harness/until.h"
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define FOR_HANDLER "waiting for a handler"
@@ -156,6 +157,141 @@ START_TEST(timeout_at_exit_names_the_setting)
 }
 END_TEST
 
+/* ---- unsubscribing and freeing after the timeout ---- */
+
+enum { BACKLOG = 40 };
+
+static atomic_int calls, logged, blames;
+
+/* Runs until the program has unsubscribed or has begun to free the bus. A group's subscription
+ * ends earlier, so a `witness` shows that. */
+static int outlast(evbus_sub *sub, evbus_event *event, void *witness)
+{
+    const evbus_sub *watched = witness ? witness : sub;
+    struct wait wait = wait_for(SOON);
+    (void)event;
+    atomic_fetch_add(&calls, 1);
+    while (atomic_load(&watched->state) == EVB_SUB_LIVE && wait_more(&wait))
+        continue;
+    return evbus_publish(bus, "done", NULL) < 0 ? -1 : 0;
+}
+
+static evbus_sub *time_out(const char *options, int events, evbus_sub *witness)
+{
+    evbus_sub *sub = bus_subscribe(bus, "job", options, outlast, witness);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    bus_hold_loop(bus, &is_held);
+    for (int i = 0; i < events; i++)
+        bus_publish(bus, "job", i ? "2" : "1");
+    atomic_store(&is_held, 0);
+    expect_count(&calls, 1, SOON);
+    expect_timeout(FOR_HANDLER, FOR_REDIS);
+    return sub;
+}
+
+static void free_bus(void)
+{
+    bus_end(bus);
+    bus = NULL;
+}
+
+static int count_second_job(evbus_sub *sub, evbus_event *event, void *count)
+{
+    ck_assert_str_eq(evbus_event_data(event, NULL), "2");
+    return handle_count(sub, event, count);
+}
+
+static const char *const keepers[] = {"group=g", "group=g deliver=workers", "durable=d",
+                                      "durable=d deliver=workers"};
+
+START_TEST(freeing_sends_the_last_results)
+{
+    static atomic_int jobs, follow_ups;
+    bool is_group = _i / 2 < 2;
+    evbus_sub *witness = is_group ? bus_subscribe(bus, "other", NULL, handle_count, &jobs) : NULL;
+    evbus_sub *sub = time_out(keepers[_i / 2], 2, witness);
+    if (_i % 2 && witness)
+        bus_unsubscribe(witness);
+    if (_i % 2)
+        bus_unsubscribe(sub);
+    free_bus();
+    ck_assert_int_eq(calls, 1);
+
+    bus = server_bus(server, NULL);
+    expect_connected(bus, SOON);
+    char *groups = evbus_groups_json(bus, NULL, suite_patience(SOON));
+    ck_assert_msg(!is_group || strstr(groups, "\"waiting\":1,\"in_hand\":0"), "%s", groups);
+    evbus_string_free(groups);
+    bus_subscribe(bus, "done", "from=all", handle_count, &follow_ups);
+    bus_subscribe(bus, "job", keepers[_i / 2], count_second_job, &jobs);
+    expect_count(&follow_ups, 1, SOON);
+    expect_count(&jobs, 1, SOON);
+}
+END_TEST
+
+START_TEST(freeing_gives_up_on_a_hung_redis)
+{
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, keep_line, "when the bus ended"), 0);
+    time_out("deliver=workers", 1, NULL);
+    server_stop(server);
+    free_bus();
+    ck_assert_msg(strstr(message, "1 event was unconfirmed"), "%s", message);
+}
+END_TEST
+
+START_TEST(redis_gets_no_time_after_using_up_the_timeout)
+{
+    subscribe("deliver=workers");
+    server_stop(server);
+    bus_publish(bus, "job", "1");
+    expect_count(&is_held, 1, SOON);
+    struct wait wait = wait_for(SOON);
+    do
+        expect_timeout(FOR_REDIS, "handler");
+    while (atomic_load(&bus->is_outlasted) && wait_more(&wait));
+    ck_assert(!atomic_load(&bus->is_outlasted));
+    atomic_store(&is_held, 0);
+}
+END_TEST
+
+static const struct {
+    const char *options, *text; /* NULL: the next process gets the backlog */
+} backlogs[] = {
+    {"deliver=loop", "dropped from the backlog"},
+    {"deliver=workers", "dropped from the backlog"},
+    {"deliver=workers from=all", "dropped from the backlog"},
+    {"deliver=workers claim=c", "left to other processes from the backlog"},
+    {"deliver=workers durable=d", NULL},
+};
+
+static void count_backlog(int level, const char *line, void *text)
+{
+    (void)level;
+    if (strstr(line, text))
+        atomic_fetch_add(&logged, (int)strtol(strstr(line, ": ") + 2, NULL, 10));
+    else if (strstr(line, "dropped"))
+        atomic_fetch_add(&blames, 1);
+}
+
+START_TEST(discarded_backlog_is_reported_with_its_call)
+{
+    char text[200];
+    const char *what = backlogs[_i / 2].text;
+    snprintf(text, sizeof text, "%s of the subscription to job (by evbus_%s())", what ? what : "",
+             _i % 2 ? "unsubscribe" : "free");
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_backlog, text), 0);
+    evbus_sub *sub = time_out(backlogs[_i / 2].options, 1 + BACKLOG, NULL);
+    /* Events that come through Redis may not all have arrived. */
+    int64_t backlog = _i / 2 == 2 ? evbus_sub_stat(sub, "queued") : BACKLOG;
+    if (_i % 2)
+        bus_unsubscribe(sub);
+    free_bus();
+    ck_assert_int_eq(calls, 1);
+    ck_assert_int_eq(logged, what ? backlog : 0);
+    ck_assert_int_eq(blames, 0);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("close_timeout");
@@ -167,5 +303,10 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, unsent_events_are_counted, 60);
     suite_add(suite, NULL, loss_after_a_timeout_does_not_advise_closing, 60);
     suite_add(suite, NULL, timeout_at_exit_names_the_setting, 60);
+    suite_add_loop(suite, NULL, freeing_sends_the_last_results, 60, 2 * EVB_COUNT(keepers));
+    suite_add(suite, NULL, freeing_gives_up_on_a_hung_redis, 60);
+    suite_add(suite, NULL, redis_gets_no_time_after_using_up_the_timeout, 60);
+    suite_add_loop(suite, NULL, discarded_backlog_is_reported_with_its_call, 60,
+                   2 * EVB_COUNT(backlogs));
     return suite_run(suite, argc, argv);
 }
