@@ -19,20 +19,10 @@ static void command(struct server *server, const char *text)
     ck_assert_msg(server_command(server, text) >= 0, "%s: %s", text, server_error());
 }
 
-static long calls_of(struct server *server, const char *command)
-{
-    char name[40], *stats = server_text(server, "INFO commandstats");
-    int length = snprintf(name, sizeof name, "cmdstat_%s:calls=", command);
-    const char *found = strstr(stats, name);
-    long calls = found ? strtol(found + length, NULL, 10) : 0;
-    free(stats);
-    return calls;
-}
-
 static void await_calls(struct server *server, const char *name, long more)
 {
-    long wanted = calls_of(server, name) + more;
-    for (struct wait w = wait_for(SOON); calls_of(server, name) < wanted;)
+    long wanted = server_calls(server, name) + more;
+    for (struct wait w = wait_for(SOON); server_calls(server, name) < wanted;)
         ck_assert_msg(wait_more(&w), "too few calls of %s", name);
 }
 
@@ -63,9 +53,9 @@ static evbus *open_publisher(struct server *master, const char *history)
 static void outlast_window(evbus *bus, struct server *master, bool publishes)
 {
     for (int step = 0; step < 30; step++) {
-        long beats = calls_of(master, "hello");
+        long beats = server_calls(master, "hello");
         ck_assert_int_ge(evbus_clock_advance(500, NULL, NULL), 0);
-        for (struct wait w = wait_for(SOON); calls_of(master, "hello") == beats;)
+        for (struct wait w = wait_for(SOON); server_calls(master, "hello") == beats;)
             ck_assert(wait_more(&w));
         if (publishes)
             publish(bus, "tick", EVBUS_NO_HISTORY, 0);
@@ -118,8 +108,8 @@ END_TEST
 START_TEST(window_ages_without_write_permission)
 {
     struct server *master = server_start(NULL);
-    evbus *bus = open_publisher(master, "yes");
-    publish(bus, "event", 0, 0);
+    evbus *bus = open_publisher(master, "no");
+    publish(bus, "scheduled", 0, 3600000);
     command(master, "ACL SETUSER app -set");
     expect_empty_window(bus, master);
     bus_end(bus);
@@ -133,10 +123,10 @@ START_TEST(bus_without_stored_events_tries_no_write)
     evbus *bus = open_publisher(master, "yes");
     publish(bus, "event", 0, 0);
     expect_empty_window(bus, master);
-    long writes = calls_of(master, "set");
+    long writes = server_calls(master, "set");
     publish(bus, "tick", EVBUS_NO_HISTORY, 0);
     expect_empty_window(bus, master);
-    ck_assert_int_eq(calls_of(master, "set"), writes);
+    ck_assert_int_eq(server_calls(master, "set"), writes);
     bus_end(bus);
     server_free(master);
 }
