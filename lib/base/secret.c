@@ -43,13 +43,25 @@ static bool has_scheme(const char *text, size_t at, const char *name)
     return find_after(text + start, at - start, name) < at - start;
 }
 
+/* Whether the text at `at` is the rest of a user name and its colon, as in DOMAIN\user:,
+ * DOMAIN;user:, c##user: or o'neil:. In a web URL, only a backslash continues a name. */
+static bool continues_user(const char *text, size_t length, size_t at, bool is_web)
+{
+    size_t start = skip(text, length, at, is_web ? "\\" : "\\;#'"), end = start;
+
+    while (end < length && !strchr(":/?@=,\" ", text[end]))
+        end++;
+    return start > at && end > start && end < length && text[end] == ':';
+}
+
 /* Whether a host and an optional port follow the "://" before `at`, so that a later '@' is not part
  * of the URL's login. People forget to escape passwords, and a port may be the start of one. Only a
  * quote therefore ends a Redis URL, or one with a port that is not for the web. */
 static bool has_no_login(const char *text, size_t length, size_t at)
 {
     bool is_redis = has_scheme(text, at, "redis") || has_scheme(text, at, "valkey");
-    bool is_web = has_scheme(text, at, "http") || has_scheme(text, at, "ws");
+    bool is_web =
+        has_scheme(text, at, "http") || has_scheme(text, at, "ws:") || has_scheme(text, at, "wss:");
     size_t end = text[at] == '[' ? skip(text, length, at, ALPHANUMERIC "[]:.%")
                                  : skip(text, length, at, ALPHANUMERIC "._-");
     bool has_port =
@@ -58,6 +70,8 @@ static bool has_no_login(const char *text, size_t length, size_t at)
 
     if (has_port)
         end = skip(text, length, end + 1, DIGITS);
+    else if (continues_user(text, length, end, is_web))
+        return false;
     if (is_strict && end < length && text[end] == '/')
         end = skip(text, length, end + 1, is_redis ? DIGITS : ALPHANUMERIC "/._-");
     return end >= length || strchr(is_strict ? "\"'\\" : "\"'\\/?#,;|)]>} ", text[end]);

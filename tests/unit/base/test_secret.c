@@ -29,6 +29,15 @@ static const struct {
     {"postgres://u:2024#Zq9@h/db amqp://u:7/Zq9@mq", "postgres://****@h/db amqp://****@mq"},
     {"{\"db\":\"postgres://db:5432/app\",\"owner\":\"bob@example.com\"}", NULL},
     {"amqp://:12/34@mq", "amqp://****@mq"},
+    {"mssql://CORP\\bob:hunter22@db/shop", "mssql://****@db/shop"},
+    {"'mssql://CORP\\\\nina:hunter22@db\\\\SHOP'", "'mssql://****@db\\\\SHOP'"},
+    {"http://.\\özil$:a/b@proxy redis://A\\b:c@h", "http://****@proxy redis://****@h"},
+    {"oracle://c##bob:hunter22@db smb://CORP;bob:hunter22@nas", "oracle://****@db smb://****@nas"},
+    {"mysql://o'neil:hunter22@db awsathena://id:7/Zq9@h", "mysql://****@db awsathena://****@h"},
+    {"{\\\"https://example.com\\\":\\\"bob@example.com\\\"} {'s3://a':'bob@example.com'}", NULL},
+    {"https://example.com\\nbob@example.com wss://example.com#to:bob@example.com", NULL},
+    {"sqlserver://db\\SHOP;user=bob@example.com sqlserver://db\\SHOP:1433", NULL},
+    {"docker://registry/app:1@sha256:ab s3://mail/bob@example.com", NULL},
 };
 
 static void on_log(int level, const char *line, void *copy)
