@@ -7,6 +7,9 @@ const { C, check, text } = require('./native.js');
 /** Node.js tracks promises for it only after its first use. @type {AsyncLocalStorage<string | undefined>} */
 const scope = new AsyncLocalStorage();
 
+/** The id of the event whose failure is being reported. `scope` would pass it on to published events. */
+const failed = { correlation: /** @type {string | undefined} */ (undefined) };
+
 /**
  * Throws unless the library accepts the id.
  * @param {unknown} id
@@ -29,7 +32,7 @@ function withCorrelation(id, fn) {
 
 /** @type {typeof import('./evbus.js').currentCorrelation} */
 function currentCorrelation() {
-  return scope.getStore() ?? (trigger.delivery ?? currentInput())?.correlation;
+  return scope.getStore() ?? failed.correlation ?? (trigger.delivery ?? currentInput())?.correlation;
 }
 
 /**
@@ -42,4 +45,4 @@ function correlated(fields) {
   return correlation === undefined || isOwn ? fields : { ...fields, correlation };
 }
 
-module.exports = { correlated, currentCorrelation, withCorrelation };
+module.exports = { correlated, currentCorrelation, failed, withCorrelation };

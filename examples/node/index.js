@@ -119,7 +119,7 @@ class Bus {
     const opened = openBus(settings, { env, file });
     const { handle, dump, queueSize, inherits, logsToStderr, logsWarnings, publishWaitMs } = opened;
     try {
-      this.#answers = new Answers(handle);
+      this.#answers = withCorrelation(undefined, () => new Answers(handle));
     } catch (error) {
       buses.release(handle);
       throw error;

@@ -4,7 +4,7 @@
 const { AsyncResource } = require('node:async_hooks');
 const { performance } = require('node:perf_hooks');
 const { setImmediate } = require('node:timers/promises');
-const { withCorrelation } = require('./correlation.js');
+const { failed, withCorrelation } = require('./correlation.js');
 const { Deliveries } = require('./delivery.js');
 const { fromEnvelope } = require('./envelope.js');
 const { readEvents, toReason } = require('./event.js');
@@ -364,11 +364,13 @@ class Subscription {
       const reason = toReason(isAbort && isLate ? abortReason : error);
       if (handler.isResponder && event.deadline !== null) this.#deliveries.failRequest(delivery, reason);
       else this.#deliveries.fail(delivery, reason);
+      failed.correlation = delivery.correlation;
       try {
         handler.onError(error, event);
       } catch (thrown) {
         Promise.reject(thrown); // for the process's handler of unhandled rejections
       }
+      failed.correlation = undefined;
     }
     this.#endCall(delivery);
   }

@@ -60,6 +60,34 @@ for (const inherits of [false, true])
     assert.deepEqual(seen, [inherits ? 'flow/input' : 'none/', 'handler/']);
   });
 
+for (const [kind, handler] of Object.entries({ sync: () => assert.fail(), async: async () => assert.fail() }))
+  test(`a failure is logged with the id of its event (${kind})`, async () => {
+    /** @type {unknown[]} */
+    const ids = [];
+    function error() {
+      ids.push(currentCorrelation());
+      bus.publish('out');
+    }
+    const bus = new Bus({}, { logger: { error, warn() {} } });
+    const seen = recordOutputs(bus);
+    bus.on('in', handler);
+    bus.publish('in', 1, { correlation: 'flow' });
+    while (seen.length === 0) await setImmediate();
+    await bus.close();
+    assert.deepEqual([ids, seen, currentCorrelation()], [['flow'], ['none/'], undefined]);
+  });
+
+test('the log does not keep the id under which the bus was opened', async () => {
+  /** @type {unknown[]} */
+  const ids = [];
+  const log = () => ids.push(currentCorrelation());
+  const logger = { error: log, warn: log };
+  const bus = withCorrelation('request', () => new Bus({ 'redis.path': '/nonexistent' }, { logger }));
+  while (ids.length === 0) await setImmediate();
+  await bus.close();
+  assert.equal(ids[0], undefined);
+});
+
 test('an invalid id is refused before the function runs', () => {
   assert.throws(() => withCorrelation(/** @type {any} */ (7), assert.fail), TypeError);
   for (const id of ['', 'two\nlines', 'x'.repeat(256)])
