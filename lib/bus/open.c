@@ -299,6 +299,7 @@ static struct evb_login login_settings(const struct evbus *bus)
                               .password = text(bus, EVB_CFG_REDIS_PASSWORD),
                               .password_file = text(bus, EVB_CFG_REDIS_PASSWORD_FILE),
                               .client_name = bus->source,
+                              .user_override = evb_config_user_override(bus->config),
                               .database = (int)number(bus, EVB_CFG_REDIS_DB),
                               .plaintext = number(bus, EVB_CFG_AUTH_PLAINTEXT),
                               .shared = (struct evb_password *)&bus->password,
@@ -336,6 +337,7 @@ static struct evb_sentinel_settings sentinel_settings(const struct evbus *bus)
     set.login.username = text(bus, EVB_CFG_SENTINEL_USERNAME);
     set.login.password = text(bus, EVB_CFG_SENTINEL_PASSWORD);
     set.login.password_file = "";
+    set.login.user_override = NULL;
     set.login.fn = NULL;
     set.login.shared = NULL;
     if (tls != EVB_SENTINEL_TLS_AUTO)

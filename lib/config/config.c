@@ -776,6 +776,7 @@ int evb_config_copy_value(evbus_config *config, enum evb_cfg id, const struct va
     to->file = from->file;
     to->masked = from->masked;
     to->is_alias = from->is_alias;
+    to->is_quoted = from->is_quoted;
     to->implied = from->implied;
     return error;
 }

@@ -40,6 +40,8 @@ bool evb_config_is_set(const evbus_config *config,
 const char *evb_config_shared_variable(const evbus_config *config, enum evb_cfg id);
 /* Where tls.enabled is set: a variable, "file:3" or "the program". NULL: by a URL, or nowhere. */
 const char *evb_config_tls_origin(const evbus_config *config);
+/* Where a URL has replaced a settings file's redis.username: a variable, "the program", or NULL. */
+const char *evb_config_user_override(const evbus_config *config);
 /* The choice of a setting that may differ by type, for events of this type (NULL: for most). What
  * is not set comes from wire.format. */
 int evb_config_by_type(const evbus_config *config, enum evb_cfg id, const char *type,
@@ -66,6 +68,7 @@ enum evb_cfg_warning {
     EVB_WARNING_MEMORY,  /* memory:// overrides settings that name a server */
     EVB_WARNING_SERVER,  /* a server overrides the environment's memory:// */
     EVB_WARNING_JOINED,  /* a value seems to contain the next setting */
+    EVB_WARNING_QUOTES,  /* double quotes have become part of a name or prefix */
 
     EVB_WARNING_ALIAS_MODE,     /* an unprefixed alias overrides whether Redis is used */
     EVB_WARNING_ALIAS_SERVER,   /* or a file's server */

@@ -1,7 +1,7 @@
 /*
- * config_conflicts.c - warns if another program's variable overrides the bus's own settings, or if
- * one server gets the password or database of another. A warning names origins, never values.
- * Called by config_load.c after each change.
+ * config_conflicts.c - warns if another program's variable overrides the bus's own settings, if
+ * one server gets the password or database of another, or if a name has kept its double quotes. A
+ * warning names origins, never values. Called by config_load.c after each change.
  */
 #include "base/alloc.h"
 #include "base/ascii.h"
@@ -199,6 +199,25 @@ static void check_database_and_port(const evbus_config *config, char *out)
         check_owner(config, EVB_CFG_REDIS_PORT, out);
 }
 
+/* ---- double quotes ---- */
+
+static void check_quotes(const evbus_config *config, char *out)
+{
+    static const enum evb_cfg ids[] = {EVB_CFG_KEY_PREFIX,        EVB_CFG_CHANNEL_PREFIX,
+                                       EVB_CFG_CLAIM_PREFIX,      EVB_CFG_REDIS_USERNAME,
+                                       EVB_CFG_SENTINEL_USERNAME, EVB_CFG_SENTINEL_MASTER,
+                                       EVB_CFG_GROUP_CONSUMER,    EVB_CFG_BUS_NAME};
+
+    for (size_t i = 0; i < EVB_COUNT(ids) && !out[0]; i++) {
+        const char *text = evb_config_text(config, ids[i]);
+        if (text[0] == '"' && evb_ends_with(text + 1, "\"") && !config->values[ids[i]].is_quoted)
+            snprintf(out, WARNING_TEXT,
+                     "double quotes are part of %s (%s): remove them, or if they are intended, "
+                     "write '\"VALUE\"' in a settings file",
+                     evbus_config_key((int)ids[i]), evb_config_origin(config, ids[i]));
+    }
+}
+
 int evb_config_find_conflicts(evbus_config *draft)
 {
     static const struct {
@@ -209,12 +228,14 @@ int evb_config_find_conflicts(evbus_config *draft)
                   {EVB_WARNING_ALIAS_SERVER, check_server},
                   {EVB_WARNING_ALIAS_TLS, check_tls},
                   {EVB_WARNING_OTHER_PASSWORD, check_password},
-                  {EVB_WARNING_OTHER_DATABASE, check_database_and_port}};
+                  {EVB_WARNING_OTHER_DATABASE, check_database_and_port},
+                  {EVB_WARNING_QUOTES, check_quotes}};
     bool wants_redis = evb_config_wants_redis(draft);
 
     for (size_t i = 0; i < EVB_COUNT(checks); i++) {
         char text[WARNING_TEXT] = "", *copy = NULL;
-        if (wants_redis || checks[i].warning == EVB_WARNING_ALIAS_MODE)
+        if (wants_redis || checks[i].warning == EVB_WARNING_ALIAS_MODE ||
+            checks[i].warning == EVB_WARNING_QUOTES)
             checks[i].check(draft, text);
         evb_text_tame(text);
         if (text[0] && !(copy = evb_strdup(text)))

@@ -91,6 +91,18 @@ const char *evb_config_tls_origin(const evbus_config *config)
     return name ? name + 1 : value->origin;
 }
 
+const char *evb_config_user_override(const evbus_config *config)
+{
+    const enum evb_cfg id = EVB_CFG_REDIS_USERNAME;
+    const evbus_config *file = config->layers[EVB_LAYER_FILE];
+    const struct value *user = &config->values[id];
+
+    if (!is_from_url(user) || !file || !evb_config_is_set(file, id) ||
+        strcmp(evb_config_text(file, id), evb_config_text(config, id)) == 0)
+        return NULL;
+    return user->rank / 2 == EVB_LAYER_CODE ? "the program" : user->origin;
+}
+
 /* An invalid value is an error only if no higher source overrides it. */
 static int assign_to_layer(evbus_config *draft, int index, enum evb_cfg id,
                            const struct evb_cfg_source *source, const char *text)

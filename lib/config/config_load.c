@@ -483,6 +483,11 @@ static int line_load(char *line, int number, void *user)
     line = evb_line_trim(line);
     for (char *p = line; *p; p++)
         *p = evb_ascii_lower(*p);
+    if (strstr(line, "evbus_") == line || strstr(line, "export ") == line)
+        return evb_fail(EVBUS_EINVAL,
+                        "%sthis looks like an environment file; load it into the environment, or "
+                        "use the names of settings, such as redis.url for EVBUS_REDIS_URL",
+                        label);
     int id = evb_config_find(label, line);
     if (id < 0)
         return id;
@@ -495,6 +500,8 @@ static int line_load(char *line, int number, void *user)
     int error = evb_config_load_value(file->draft, (enum evb_cfg)id, &source, value);
     if (is_quoted && strcmp(evb_config_text(file->draft, (enum evb_cfg)id), value) == 0)
         evb_config_trust_value(file->draft, (enum evb_cfg)id);
+    if (file->draft->values[id].rank / 2 == EVB_LAYER_FILE)
+        file->draft->values[id].is_quoted = is_quoted;
     return error;
 }
 

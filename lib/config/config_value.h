@@ -12,6 +12,7 @@ struct value {
     bool given;     /* false with a rank: a redis.url left it out, or it was given empty */
     bool masked;    /* may be a password: never shown */
     bool is_alias;  /* in a layer: it is from another program's name for the setting */
+    bool is_quoted; /* a settings file has it in single quotes */
     struct implied {
         int port; /* redis.host was "host:port"; 0: it was not */
         char port_text[8];

@@ -363,6 +363,11 @@ static int unknown_fail(const char *what, const struct evb_option *table, const 
         if (used < sizeof known)
             used += (size_t)snprintf(known + used, sizeof known - used, " %s", names[count]);
     }
+    if (strcmp(shown, "workers") == 0) /* the only setting that has no dot */
+        return evb_fail(EVBUS_EINVAL,
+                        "%s \"workers\" is unknown; it is a setting of the bus, the number of "
+                        "threads for deliver=workers; known options are%s",
+                        what, known);
     const char *nearest = evb_nearest(shown, names, count);
     if (nearest)
         return evb_fail(EVBUS_EINVAL, "%s \"%s\" is unknown; the nearest is \"%s\"", what, shown,
@@ -589,6 +594,9 @@ const char *evb_nearest(const char *text, const char *const *names, size_t count
             nearest = names[i];
         }
     }
+    for (size_t i = 0; i < count && !nearest && strchr(text, '.'); i++)
+        if (strncmp(names[i], text, length) == 0 && names[i][length] == '.')
+            nearest = names[i];
     return nearest;
 }
 

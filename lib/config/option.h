@@ -56,7 +56,8 @@ int evb_value_check(const char *label, const struct evb_option *row, const char 
  * that matches, else that of the word without a pattern; -1: there is none. type NULL: no pattern
  * matches. */
 int evb_value_by_type(const char *choices, const char *text, const char *type, size_t length);
-/* The one of `names` nearest to `text` (edit distance at most 3), or NULL. */
+/* The one of `names` nearest to `text` (edit distance at most 3), else the first that adds words
+ * to a dotted `text`, or NULL. */
 const char *evb_nearest(const char *text, const char *const *names, size_t count);
 
 enum { EVB_SHOWN = 48 };

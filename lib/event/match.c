@@ -35,9 +35,12 @@ static int length_check(const char *what, size_t length)
 
 static int byte_fail(const char *what, const char *text, size_t at, const char *hint)
 {
-    return evb_fail(EVBUS_EINVAL,
-                    "%s: byte 0x%02x at offset %zu is none of A-Z a-z 0-9 . _ - : /%s", what,
-                    (unsigned char)text[at], at, hint);
+    unsigned char byte = (unsigned char)text[at];
+    char shown[16];
+
+    snprintf(shown, sizeof shown, byte > ' ' && byte < 0x7f ? "'%c'" : "byte 0x%02x", byte);
+    return evb_fail(EVBUS_EINVAL, "%s: %s at offset %zu is none of A-Z a-z 0-9 . _ - : /%s", what,
+                    shown, at, hint);
 }
 
 /* Byte by byte: 0, or what is wrong. */
@@ -139,6 +142,11 @@ int evb_pattern_check(const char *pattern, size_t length)
     error = length_check("pattern", length);
     if (error)
         return error;
+    const char *comma = memchr(pattern, ',', length);
+    if (comma)
+        return evb_fail(EVBUS_EINVAL,
+                        "pattern has a comma at offset %td; give each pattern separately",
+                        comma - pattern);
     for (size_t start = 0, i = 0; i <= length; i++) {
         if (i < length && pattern[i] != '.')
             continue;

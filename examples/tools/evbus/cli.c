@@ -311,6 +311,7 @@ static int take_shared(struct cli *cli, const struct cli_command *command,
     case FLAG_ENV_PREFIX:
         return take_env_prefix(cli, value);
     case FLAG_CONFIG:
+        cli->has_file = true;
         if (evbus_config_load_file(cli->config, value) == 0)
             return 0;
         cli_error("%s", evbus_last_error());

@@ -38,6 +38,7 @@ struct cli {
     bool json, quiet, colour;
     bool listens, owns_outbox; /* -X gave http.listen, outbox.file: else these are a service's */
     bool inspects;             /* the command must change nothing in Redis */
+    bool has_file;             /* --config was given */
     bool logs_warnings;        /* the library's warnings are printed without -v */
     int verbose;
     char **words; /* after cli_parse(): what is no flag; borrowed from argv */

@@ -65,7 +65,11 @@ int cli_why_away(const evbus *bus, char *out, size_t room)
     json_t *redis = json_object_get(health, "redis");
     const char *why = json_string_value(json_object_get(redis, "last_error"));
     int code = (int)json_integer_value(json_object_get(redis, "error_code"));
-    snprintf(out, room, "%s", why && why[0] ? why : "no answer yet");
+    const char *state = json_string_value(json_object_get(redis, "state"));
+    const char *silence = "no answer yet";
+    if (json_is_true(json_object_get(redis, "tls")) && state && strcmp(state, "dialing") == 0)
+        silence = "no answer to TLS yet; the port may be plaintext (see 'evbus doctor')";
+    snprintf(out, room, "%s", why && why[0] ? why : silence);
     json_decref(health);
     evbus_string_free(text);
     return code == EVBUS_EAUTH || code == EVBUS_EDENIED || code == EVBUS_ETLS ? CLI_REFUSED

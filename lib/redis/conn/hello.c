@@ -334,9 +334,16 @@ static const struct {
 
 enum { REMEDY_TEXT = 200, PATH_SHOWN = 100 };
 
-/* Names the source of a refused password. NULL: it is redis.password. */
+/* Names the source of a refused login. NULL: it is redis.password. */
 static const char *login_remedy(const struct evb_login *login, char out[REMEDY_TEXT])
 {
+    if (login->user_override) {
+        snprintf(out, REMEDY_TEXT,
+                 "the URL from %s replaced the settings file's user: put the right login in that "
+                 "URL, or use redis.host and redis.port instead",
+                 login->user_override);
+        return out;
+    }
     if (login->given)
         return "check redis.username and evbus_set_password()";
     if (login->fn)

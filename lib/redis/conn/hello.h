@@ -48,6 +48,7 @@ bool evb_ids_exclude(const struct evb_ids *ids, const struct evb_reply *slots);
 struct evb_login {
     /* fixed after init; borrowed texts, "" for none */
     const char *username, *password, *password_file, *client_name;
+    const char *user_override; /* the source of a URL that replaced a file's user, or NULL */
     int database;
     bool plaintext;       /* auth.plaintext: the password may go unencrypted to another host */
     evbus_password_fn fn; /* the program's; NULL: the settings above apply */

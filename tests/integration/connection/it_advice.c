@@ -76,16 +76,22 @@ static void expect_working(evbus *bus)
     bus_end(bus);
 }
 
+static const char *write_file(const char *name, const char *text)
+{
+    const char *path = text_of("%s/%s", suite_folder(), name);
+    FILE *file = fopen(path, "we");
+    ck_assert_int_gt(fputs(text, file), 0);
+    ck_assert_int_eq(fclose(file), 0);
+    return path;
+}
+
 /* ---- TLS ---- */
 
 START_TEST(tls_from_a_file_names_the_file)
 {
     static const char impatient[] = "redis.connect.timeout=300ms log.stderr=no";
     struct server *server = server_start_tcp(NULL);
-    const char *path = text_of("%s/shop.conf", suite_folder());
-    FILE *file = fopen(path, "we");
-    ck_assert_int_gt(fputs("redis.host = 127.0.0.1\ntls.enabled = yes\n", file), 0);
-    ck_assert_int_eq(fclose(file), 0);
+    const char *path = write_file("shop.conf", "redis.host = 127.0.0.1\ntls.enabled = yes\n");
 
     setenv("EVBUS_REDIS_URL", text_of("redis://127.0.0.1:%d", server->port), 1);
     const char *health = expect_advice(evbus_open_env(path, impatient), "set tls.enabled=no");
@@ -109,6 +115,24 @@ START_TEST(tls_from_a_url_names_the_scheme)
                           "redis.connect.timeout", "300ms", NULL);
     expect_no_text(expect_advice(bus, "use redis://"), "tls.enabled");
     expect_working(bus_with("redis.url", text_of("redis://127.0.0.1:%d", server->port), NULL));
+    server_free(server);
+}
+END_TEST
+
+/* Redis is paused, because it would answer a ClientHello that happens to contain a line feed. */
+START_TEST(short_wait_for_tls_suggests_plaintext)
+{
+    struct server *server = server_start_tcp(NULL);
+    server_stop(server);
+    setenv("EVBUS_REDIS_URL", text_of("rediss://127.0.0.1:%d", server->port), 1);
+    setenv("EVBUS_REDIS_CONNECT_TIMEOUT", "10m", 1);
+    expect_advice(evbus_open_env(NULL, "log.stderr=no"), "the port may be plaintext");
+
+    char *argv[] = {(char *)program_built("evbus"), "health", NULL};
+    struct program *program = program_start(NULL, argv);
+    program_end(program);
+    expect_text(program->out, "the port may be plaintext");
+    program_free(program);
     server_free(server);
 }
 END_TEST
@@ -228,6 +252,31 @@ START_TEST(port_variable_redirects_the_password)
 }
 END_TEST
 
+START_TEST(url_replaces_the_user_of_a_file)
+{
+    struct server *server = server_start_tcp("user app on >x ~* &* +@all\nrequirepass other");
+    const char *password =
+        _i ? text_of("password.file = %s", write_file("p", "x")) : "password = x";
+    const char *path = write_file("shop.conf", text_of("redis.username = app\nredis.%s", password));
+    const char *url = text_of("redis://127.0.0.1:%d", server->port);
+    expect_text(DOCTOR(4, "-u", url, "--config", path), "URL from the command line replaces");
+    setenv("EVBUS_REDIS_URL", url, 1);
+    expect_advice(evbus_open_env(path, "log.stderr=no"), "URL from EVBUS_REDIS_URL replaced");
+    expect_text(DOCTOR(4, "--config", path), "URL from EVBUS_REDIS_URL replaces");
+
+    evbus *stranger = evbus_open_env(path, "log.stderr=no redis.username=bob");
+    expect_no_text(expect_advice(stranger, "HELLO refused"), "URL");
+    expect_no_text(DOCTOR(4, "--config", path, "--user", "bob"), "URL from");
+
+    setenv("EVBUS_REDIS_URL", text_of("redis://app:x@127.0.0.1:%d", server->port), 1);
+    expect_working(evbus_open_env(path, NULL));
+    unsetenv("EVBUS_REDIS_URL");
+    expect_working(
+        evbus_open_env(path, text_of("redis.host=127.0.0.1 redis.port=%d", server->port)));
+    server_free(server);
+}
+END_TEST
+
 START_TEST(ca_variable_with_text_matters_only_with_tls)
 {
     struct server *server = server_plan_named(true, NULL);
@@ -338,10 +387,12 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("advice");
     suite_add(suite, NULL, tls_from_a_file_names_the_file, 60);
     suite_add(suite, NULL, tls_from_a_url_names_the_scheme, 60);
+    suite_add(suite, NULL, short_wait_for_tls_suggests_plaintext, 60);
     suite_add(suite, NULL, certificate_without_alt_name, 60);
     suite_add_loop(suite, NULL, client_certificate_for_servers, 60, 2);
     suite_add_loop(suite, NULL, group_without_the_inbox_channel, 60, 2);
     suite_add_loop(suite, NULL, port_variable_redirects_the_password, 60, 2);
+    suite_add_loop(suite, NULL, url_replaces_the_user_of_a_file, 60, 2);
     suite_add(suite, NULL, ca_variable_with_text_matters_only_with_tls, 60);
     suite_add(suite, NULL, doctor_warns_of_a_full_redis, 60);
     suite_add_loop(suite, NULL, doctor_demands_no_unused_command, 60,

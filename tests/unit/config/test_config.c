@@ -200,6 +200,7 @@ static const struct {
     {"redis.url", "redis://h\n/0", EVBUS_EINVAL, "redis.url: holds a control character, byte 0x0a"},
     {"redis.hots", "h", EVBUS_EINVAL,
      "setting \"redis.hots\" is unknown; the nearest is \"redis.host\""},
+    {"tls.ca", "x", EVBUS_EINVAL, "setting \"tls.ca\" is unknown; the nearest is \"tls.ca.file\""},
     {"Redis.Host", "h", EVBUS_EINVAL,
      "setting \"Redis.Host\" is unknown; the nearest is \"redis.host\""},
     {"nothing.like.it.at.all", "h", EVBUS_EINVAL, "setting \"nothing.like.it.at.all\" is unknown"},

@@ -258,6 +258,8 @@ static const struct {
     const char *says;
 } bad_file[] = {
     {"\nredis.hots = h\n", EVBUS_EINVAL, "setting \"redis.hots\" is unknown; the nearest is"},
+    {"\nEVBUS_REDIS_PASSWORD=" CANARY "\n", EVBUS_EINVAL, "an environment file"},
+    {"\nexport EVBUS_WORKERS=4\n", EVBUS_EINVAL, "an environment file"},
     {"\nredis.port = x\n", EVBUS_EINVAL, "redis.port: \"x\" is not a whole number"},
     {"\nredis.port =\n", EVBUS_EINVAL, "redis.port: \"\" is not a whole number"},
     {"\n" CANARY "\n", EVBUS_EINVAL, "a line is key = value"},

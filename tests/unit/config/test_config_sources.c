@@ -240,6 +240,11 @@ static const struct {
     {"redis.url=rediss://a redis.password.file=p",
      "EVBUS_REDIS_URL=redis://:p@b REDIS_URL=redis://:q@c/1 REDIS_TLS=no", NULL, NULL},
     {"redis.host=a", "EVBUS_BUS_MODE=local-only REDIS_HOST=b REDIS_ENABLED=0", NULL, NULL},
+    {"key.prefix=\"shop:\"", "", "double quotes are part of key.prefix", "conf:1"},
+    {"", "EVBUS_BUS_NAME=\"shop\"", "double quotes are part of bus.name", "EVBUS_BUS_NAME"},
+    {"key.prefix='\"shop:\"' sentinel.hosts=\"a\" sentinel.master=\"m\"", "", NULL, NULL},
+    {"key.prefix=\"shop:\" redis.password=\"p\"", "EVBUS_KEY_PREFIX=shop:", NULL, NULL},
+    {"redis.username=\"app\"", "EVBUS_REDIS_URL=redis://app:p@a", NULL, NULL},
 };
 
 START_TEST(conflicts_name_both_origins)

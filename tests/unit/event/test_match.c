@@ -415,6 +415,19 @@ START_TEST(patterns_overlap)
 }
 END_TEST
 
+START_TEST(errors_show_the_character)
+{
+    static const char *const rows[][2] = {{"a.b,c", "a comma at offset 3"},
+                                          {"a.*,b.*", "a comma at offset 3"},
+                                          {"a|b", "'|' at offset 1"},
+                                          {"a\nb", "byte 0x0a at offset 1"}};
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        ck_assert_int_eq(evb_pattern_check(rows[i][0], strlen(rows[i][0])), EVBUS_EINVAL);
+        ck_assert_msg(strstr(evbus_last_error(), rows[i][1]), "%s", evbus_last_error());
+    }
+}
+END_TEST
+
 START_TEST(mqtt_wildcards_get_a_hint)
 {
     ck_assert_int_eq(evb_pattern_check("a/#", 3), EVBUS_EINVAL);
@@ -458,6 +471,7 @@ int main(void)
     tcase_add_test(tests, patterns_overlap);
     tcase_add_test(tests, lists_may_overlap);
     tcase_add_test(tests, mqtt_wildcards_get_a_hint);
+    tcase_add_test(tests, errors_show_the_character);
     tcase_add_test(tests, glob_edges);
     tcase_add_test(tests, glob_hostile);
     tcase_add_loop_test(tests, pattern_wire, 0, (int)EVB_COUNT(wires));

@@ -199,6 +199,20 @@ static void keep_tls_remedy(struct doctor *doctor)
                  strcmp(source, "set") == 0 ? "the command line" : source);
 }
 
+static void keep_user_override(struct doctor *doctor)
+{
+    char of_url[DOCTOR_VARIABLE], of_user[DOCTOR_VARIABLE];
+    find_source(doctor, "redis.url", of_url);
+    find_source(doctor, "redis.username", of_user);
+    if (!doctor->cli->has_file || strcmp(of_url, of_user) != 0)
+        return;
+    if (getenv(of_url))
+        strcpy(doctor->user_override, of_url);
+    else if (strcmp(of_url, "set") == 0 &&
+             !doctor_text(doctor, "redis.username")[0]) /* no --user */
+        strcpy(doctor->user_override, "the command line");
+}
+
 /* After a failed connection. */
 static void name_variable(struct doctor *doctor, const char *feature, const char *variable)
 {
@@ -268,6 +282,7 @@ static bool check_configuration(struct doctor *doctor)
     doctor_environment(doctor);
     doctor->has_window = is_explicit(doctor, "failover.window");
     keep_tls_remedy(doctor);
+    keep_user_override(doctor);
     if (doctor_is_on(doctor, "tls.enabled"))
         keep_variable(doctor, "tls.enabled", doctor->tls_variable);
     if (doctor_text(doctor, "sentinel.hosts")[0])

@@ -48,6 +48,7 @@ struct doctor {
     /* The unprefixed environment variables that have turned these on; "": none. */
     char tls_variable[DOCTOR_VARIABLE], sentinel_variable[DOCTOR_VARIABLE];
     char tls_remedy[DOCTOR_VARIABLE + 64]; /* how to turn TLS off */
+    char user_override[DOCTOR_VARIABLE];   /* the source of a URL that outranks a file's user */
     bool has_window;                       /* failover.window is set explicitly */
 
     /* the server that is being checked */

@@ -202,7 +202,16 @@ static void say_refusal(struct doctor *doctor, const struct doctor_login *login,
     /* The settings mask a name that may be a password. */
     const char *key = login == &doctor->sentinel_login ? "sentinel.username" : "redis.username";
     const char *user = doctor_text(doctor, key)[0] ? doctor_text(doctor, key) : doctor->user;
-    if (!sentinel && file[0] && strcmp(refusals[i].prefix, "WRONGPASS") == 0)
+    bool is_wrong = strcmp(refusals[i].prefix, "WRONGPASS") == 0;
+    bool is_missing = strcmp(refusals[i].prefix, "NOAUTH") == 0;
+    if (!sentinel && doctor->user_override[0] && (is_wrong || is_missing))
+        doctor_say(
+            doctor, "login", refusals[i].state,
+            "not authenticated as %s: %s\nThe URL from %s replaces any user of the settings "
+            "file: put the right login in that URL, or use redis.host and redis.port instead%s",
+            user, refusals[i].fault, doctor->user_override,
+            file[0] ? ". The password is from redis.password.file" : "");
+    else if (!sentinel && file[0] && is_wrong)
         doctor_say(doctor, "login", refusals[i].state,
                    "not authenticated as %s: %s\nCorrect redis.username, or the password in %s "
                    "(redis.password.file); 'ACL LIST' shows an administrator all users",
