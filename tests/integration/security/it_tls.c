@@ -152,7 +152,8 @@ START_TEST(let_in)
     bool checked = !strstr(way->settings, "verify=none");
     cert_link(&ca, suite_folder());
     cert_append(of_client.cert, of_client.key);
-    ck_assert_int_eq(setenv("SSL_CERT_FILE", ca.cert, 1), 0); /* this process's alone */
+    if (!way->settings[0]) /* otherwise the system's trust would hide an ignored setting */
+        ck_assert_int_eq(setenv("SSL_CERT_FILE", ca.cert, 1), 0);
     of_server = cert_make("server", (struct cert_wish){.name = "s",
                                                        .alt = way->names ? way->names : NAMES,
                                                        .issuer = way->untrusted ? &other_ca : &ca});
