@@ -1,6 +1,7 @@
 /* outbox_reply.c - what the replies of Redis mean for the written events. Loop only. */
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/err_assert.h"
 #include "redis/conn/error.h"
 #include "redis/outbox/outbox.h"
 #include <inttypes.h>
@@ -9,6 +10,7 @@
 /* Redis has it. */
 static void acknowledge(struct evb_outbox *outbox, struct evb_item *item, int64_t receivers)
 {
+    EVB_ASSERT(item->state == EVB_ITEM_WRITTEN);
     if (outbox->replicas == 0) {
         evb_outbox_finish(outbox, item, receivers);
         return;
@@ -100,6 +102,7 @@ static void fail(struct evb_outbox *outbox, struct evb_item *item, const char *r
 
 static void put_off(struct evb_outbox *outbox, struct evb_item *item)
 {
+    EVB_ASSERT(item->state == EVB_ITEM_WRITTEN);
     item->state = EVB_ITEM_REFUSED;
     outbox->refused++;
     atomic_store(&outbox->resumed_us, evb_clock_mono_us());

@@ -2,6 +2,7 @@
  * sequence. Those that have left the outbox are reported. Loop only. */
 #include "base/clock.h"
 #include "base/drop.h"
+#include "base/err_assert.h"
 #include "base/minmax.h"
 #include "redis/outbox/outbox.h"
 
@@ -10,6 +11,7 @@ enum { MARK_LIVES_MS = 12 * 3600 * 1000 };
 
 static void retry_item(struct evb_outbox *outbox, struct evb_item *item)
 {
+    EVB_ASSERT(item->state == EVB_ITEM_REFUSED && outbox->refused > 0);
     item->state = EVB_ITEM_QUEUED;
     outbox->refused--;
     outbox->soonest_ms = 0; /* the item may expire again; force an expiry scan */
@@ -75,6 +77,7 @@ const char *evb_outbox_unchecked(struct evb_outbox *outbox)
 
 static void requeue(struct evb_outbox *outbox, struct evb_item *item)
 {
+    EVB_ASSERT(evb_item_is_in_window(item));
     evb_window_remove(&outbox->window, item);
     item->state = EVB_ITEM_QUEUED;
     item->sent = EVB_ITEM_IN_DOUBT;
