@@ -2,6 +2,7 @@
 #include "bus/restore_outbox.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "base/plural.h"
 #include "bus/publish.h"
 #include "config/url.h"
@@ -135,7 +136,7 @@ static void restore_delay(struct evb_item *item, const struct evb_record *record
                           ? delay->end_boot_us - now_us
                           : (record->due_ms + 1) * 1000 - evb_clock_us();
     item->delay_us = delay->length_us;
-    item->end_boot_us = now_us + (left_us < delay->length_us ? left_us : delay->length_us);
+    item->end_boot_us = now_us + evb_min(left_us, delay->length_us);
 }
 
 /* False: no memory. An envelope that cannot be read is published like any other. */

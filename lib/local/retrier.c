@@ -302,9 +302,11 @@ static bool end_call(struct evb_call *call, const struct evb_result *result)
         report_unretried(call);
     if (!attempts || (returned && call->sub->extra->explicit)) /* explicit.c puts that back */
         return false;
-    int64_t delay_ms = failed                            ? judge_failure(attempts, call, result)
-                       : returned && !attempts->is_final ? 0
-                                                         : -1;
+    int64_t delay_ms = -1;
+    if (failed)
+        delay_ms = judge_failure(attempts, call, result);
+    else if (returned && !attempts->is_final)
+        delay_ms = 0;
     if (delay_ms < 0) {
         stop_failing(attempts);
         return false;
