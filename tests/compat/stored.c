@@ -839,6 +839,34 @@ START_TEST(served_range_after_eviction)
 }
 END_TEST
 
+/* The retried job 2 displaces job 3, which has its key, from behind job 1 in the group's stream. */
+START_TEST(job_displaced_by_a_dead_letter)
+{
+    struct child first, second;
+    setup(_i, false);
+    start(&first, first_kind, "");
+    tell(&first, "sub dead ok order.new.dead scope=redis");
+    tell(&first, "sub work fail order.* group=orders key=type retries=0");
+    tell(&first, "publish order.new 2 2 0");
+    expect_once(&first, NULL, "dead", 2, 2);
+    finish(&first);
+
+    start(&first, first_kind, "");
+    tell(&first, "publish order.paid 1 1 0");
+    tell(&first, "publish order.new 3 3 0");
+    ck_assert_str_eq(tell(&first, "revive order.new"), "1");
+    finish(&first);
+    const char *removed = "(removed) orders:evbus:events:order.*";
+    ck_assert_int_eq(server_command(server, "HEXISTS " REGISTRY_KEY " %s", removed), 1);
+
+    start(&second, second_kind, "");
+    tell(&second, "sub work ok order.* group=orders key=type");
+    expect_in_order(&second, "work", 1, 3);
+    finish(&second);
+    teardown();
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -884,5 +912,7 @@ int main(int argc, char **argv)
         add(suite, "skip_requests", skip_requests, 4);
     if (release_is_at_least("0.7.0"))
         add(suite, "served_range_after_eviction", served_range_after_eviction, 2);
+    if (release_is_at_least("0.8.0"))
+        add(suite, "job_displaced_by_a_dead_letter", job_displaced_by_a_dead_letter, 2);
     return suite_run(suite, argc, argv);
 }
