@@ -5,6 +5,7 @@
  */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/commandstats.h"
 #include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -21,7 +22,7 @@ static void command(struct server *server, const char *text)
 
 static void await_calls(struct server *server, const char *name, long more)
 {
-    long wanted = server_calls(server, name) + more;
+    long long wanted = server_calls(server, name) + more;
     for (struct wait w = wait_for(SOON); server_calls(server, name) < wanted;)
         ck_assert_msg(wait_more(&w), "too few calls of %s", name);
 }
@@ -53,7 +54,7 @@ static evbus *open_publisher(struct server *master, const char *history)
 static void outlast_window(evbus *bus, struct server *master, bool publishes)
 {
     for (int step = 0; step < 30; step++) {
-        long beats = server_calls(master, "hello");
+        long long beats = server_calls(master, "hello");
         ck_assert_int_ge(evbus_clock_advance(500, NULL, NULL), 0);
         for (struct wait w = wait_for(SOON); server_calls(master, "hello") == beats;)
             ck_assert(wait_more(&w));
@@ -123,7 +124,7 @@ START_TEST(bus_without_stored_events_tries_no_write)
     evbus *bus = open_publisher(master, "yes");
     publish(bus, "event", 0, 0);
     expect_empty_window(bus, master);
-    long writes = server_calls(master, "set");
+    long long writes = server_calls(master, "set");
     publish(bus, "tick", EVBUS_NO_HISTORY, 0);
     expect_empty_window(bus, master);
     ck_assert_int_eq(server_calls(master, "set"), writes);
