@@ -57,7 +57,7 @@ enum { WAIT_TEXT = EVB_FAULT_TEXT + 160 };
 enum cause { FOR_LOOP, FOR_HANDLER, FOR_REDIS, FOR_FOLLOW_UPS }; /* what closing waits for */
 
 /* A group's other members get its backlog. With ack=explicit, evb_explicit_clear() reports it, and
- * after evb_sub_cut_off(), evb_sub_count_skipped() does. */
+ * after evb_sub_cut_off(), each event is reported when it is skipped. */
 static void drop_unhandled(evbus_sub *sub)
 {
     bool plain = sub->source == EVB_SOURCE_BUS;

@@ -328,7 +328,6 @@ int64_t evb_sub_unstarted(evbus_sub *sub);
 /* Precedes evb_sub_leave() after closing has timed out: a handler's backlog is then reported with
  * `cause`, an enum evb_drop_cause, whatever its source. */
 void evb_sub_cut_off(evbus_sub *sub, int cause);
-void evb_sub_count_skipped(evbus_sub *sub); /* an event's turn has come after the end */
 /* Removes unstarted events from its backlog or queue, because their source takes them back. They do
  * not count as dropped. `selects` sees each event once, oldest first, under the backlog's lock,
  * where the selected ones are also released. It sees neither what hold() keeps nor an event that a

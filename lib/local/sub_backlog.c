@@ -1,5 +1,6 @@
 /* sub_backlog.c - how a subscription's source measures, resizes and empties its backlog. */
 #include "base/minmax.h"
+#include "base/drop.h"
 #include "local/sub.h"
 
 int64_t evb_sub_free_slots(evbus_sub *sub, int64_t most)
@@ -32,6 +33,17 @@ int64_t evb_sub_unstarted(evbus_sub *sub)
     int64_t count = evb_sub_fill(sub).events + (rest ? rest->end - rest->first : 0);
     pthread_mutex_unlock(&sub->lock);
     return count;
+}
+
+void evb_sub_cut_off(evbus_sub *sub, int cause)
+{
+    if (sub->queue || sub->source == EVB_SOURCE_GROUP || atomic_load(&sub->state) != EVB_SUB_LIVE)
+        return;
+    atomic_store(&sub->cut_cause, (uint8_t)cause);
+    pthread_mutex_lock(&sub->lock);
+    int64_t unclaimed = sub->extra->held_events;
+    pthread_mutex_unlock(&sub->lock);
+    evb_drop(sub->metrics, &(struct evb_drop){cause, unclaimed, .counted = true, .sub = sub});
 }
 
 static int64_t backlog_withdraw(struct evb_sub_backlog *backlog, const struct evb_withdrawal *which)
