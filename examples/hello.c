@@ -26,9 +26,8 @@ int main(void)
         return fail();
     if (evbus_flush(bus, 3000) < 0) /* waits for Redis, if one is configured */
         return fail();
-    if (evbus_close(bus, 3000) < 0) /* waits for the handler */
-        return fail();
+    int status = evbus_close(bus, 3000) < 0 ? fail() : 0; /* waits for the handler */
     evbus_unsubscribe(sub);
-    evbus_free(bus); /* optional at exit, except for leak checkers */
-    return 0;
+    evbus_free(bus);
+    return status;
 }

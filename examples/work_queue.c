@@ -79,11 +79,12 @@ static int work(evbus *bus)
     int rc = jobs && letters ? 0 : evbus_last_code();
     if (rc == 0) {
         wait_for_signal(jobs);
-        evbus_close(bus, 30000); /* hands unstarted jobs to the other workers */
+        if (evbus_close(bus, 30000) < 0) /* hands unstarted jobs to the other workers */
+            fprintf(stderr, "%s\n", evbus_last_error());
     }
     evbus_unsubscribe(jobs); /* waits for a job that takes longer */
     evbus_unsubscribe(letters);
-    return rc < 0 ? rc : evbus_close(bus, 1000); /* acknowledges that job */
+    return rc;
 }
 
 static int submit(evbus *bus, int count)

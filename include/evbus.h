@@ -205,8 +205,8 @@ evbus *evbus_default(void);
  * timeout: after several short ones, the next process repeats more events. */
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
-/* Closes the bus immediately if it is not closed. Unsent events are dropped and logged, to standard
- * error if there is no log: call evbus_close() first. Waits only for running handlers. */
+/* Call evbus_close() first: unsent events are dropped and logged. Waits for running handlers and,
+ * if they have outlasted evbus_close(), up to a second for Redis to take their results. */
 void evbus_free(evbus *bus);
 /* Waits until all events accepted before have their final outcome. EVBUS_EFULL, EVBUS_EDENIED,
  * EVBUS_EREMOTE: some were dropped or refused; the message has their number. */

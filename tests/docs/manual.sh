@@ -232,7 +232,7 @@ unpack() { # unpack PAGE FOLDER: program N and the blocks behind it as FOLDER/N/
             if (/^\.Ed/) { file = ""; first = 0 }
             sub(/^\\&/, ""); gsub(/\\e/, "\\")
         }
-        first && /^#include/ { program = folder "/" ++n; block = 0; system("mkdir " program) }
+        first && /^(#include|\/\* [a-z_]+\.c - )/ { program = folder "/" ++n; block = 0; system("mkdir " program) }
         first { first = 0; file = program ? program "/" ++block (block == 1 ? ".c" : "") : "" }
         file { print > file }' "$1"
     [ -s "$2/1/1.c" ] || echo 'there is no program'

@@ -32,8 +32,8 @@ code() { fenced <(section "$1") c; } # code HEADING
 program() { # program HEADING: an excerpt gets the headers and the main() that the page names
     local text main_from=Priorities
     text=$(code "$1")
-    [[ $text != *'*start('* ]] || main_from='A worker'
-    [[ $text == '#include'* ]] || code 'A worker' | grep '^#include'
+    [[ $text != *'*start('* ]] || main_from=Description
+    [[ $text == *'#include'* ]] || code Description | grep '^#include'
     echo "$text"
     [[ $text == *'int main('* ]] || code "$main_from" | sed -n '/^int main/,$p'
 }
@@ -106,7 +106,9 @@ start_early() { # start_early NAME COMMAND...
 
 has_line() { grep -ae "$2" "$work/$1.out" || ! tail -n 20 "$work/$1.out"; } # has_line NAME PATTERN
 
-supply_input() { eval "$(fenced <(section "${headings[$1]}") sh)"; } # supply_input NAME: the commands after its program
+supply_input() { # supply_input NAME: the commands after its program, except those that build and start it
+    eval "$(fenced <(section "${headings[$1]}") sh | sed '/^cc /,/^\.\//d')"
+}
 
 printed() { # printed NAME [SED_SCRIPT]: the lines that the page shows; ... is any text
     local line
@@ -126,6 +128,7 @@ shows() { "${@:2}" | grep -e "$1"; } # shows PATTERN COMMAND...
 declare -A types=([worker]=order.paid [responder]=price.get [loop]=image.added [letters]=order.paid.dead
     [schedule]=report.due [stock]=stock.query [rate]=api.call [slots]=export.csv [debounce]=doc.edited
     [expiry]=code.send [priorities]=mail.bulk [batches]=row.added [work_queue]=job [ask]=text.upper [failover]=demo.tick
+    [async_worker]=order.packed
     [cancel]=book.render [cache_invalidation]=config.template.invalidated [task_scheduler]=task.created [queue_poll]=any.type)
 
 publish_unexpected() { # publish_unexpected TYPE
@@ -256,6 +259,7 @@ start_early failover "$B/failover" 100000
 start_early queue_poll "$B/queue_poll"
 start_early cache_invalidation "$B/cache_invalidation"
 start_early task_scheduler "$B/task_scheduler" coordinator "$work/tasks"
+start_early async_worker "$B/async_worker"
 start_early work_queue "$B/work_queue" work
 for name in "${!early_pids[@]}"; do
     check "$name logs the outage" within has_line "$name" 'warning.*redis'
@@ -266,7 +270,8 @@ check 'a redis-server' within redis ping
 
 start_early ask env ASK_TIMEOUT_MS=40000 "$B/ask" serve
 
-recipe_groups=(invoices prices resize letters reports workers api exports edits codes mail.urgent mail.bulk rows books)
+recipe_groups=(invoices prices resize letters reports workers api exports edits codes mail.urgent mail.bulk rows books
+    parcels)
 for group in "${recipe_groups[@]}"; do
     check "the group $group is created when Redis starts" within has_group "$group"
 done

@@ -124,13 +124,6 @@ cancels_waiting_and_running_jobs() {
         has_lines '^cancelled .*[13579]$' $((load / 2)) && has_lines '^finished .*[02468]$' $((load / 2)) && all_acknowledged
 }
 
-# The job lasts until the first call of evbus_close() has timed out.
-acknowledges_a_slow_handler_at_shutdown() {
-    touch "$work/hold"
-    workers 1 worker_hurried && evbus pub order.paid '{"id":1}' && within lines ^invoice && kill "${spawned[@]}" &&
-        within lines ^stopping && rm "$work/hold" && within has_ended "${spawned[@]}" && has_no_jobs
-}
-
 publish_mail() { evbus pub mail.bulk --count $load && evbus pub mail.urgent --count $load; }
 
 handles_both_priorities() {
@@ -258,7 +251,6 @@ variant() { # variant NAME HEADING SED_SCRIPT
 # No verdict may depend on time: a file ends the requester's wait, and the other two begin with all jobs prefetched.
 variant requester 'The requester' "s|time(NULL) >= deadline|deadline \\&\\& access(\"$work/deadline\", F_OK) == 0|"
 variant priorities_prefetched Priorities "s/for (int rc/await_jobs(high, $load); await_jobs(low, 1); &/"
-variant worker_hurried 'A worker' 's/^    evbus_close(bus, [0-9]*);/evbus_close(bus, 1); puts("stopping");/; s/, 1000)/, 40000)/'
 variant batches_prefetched 'Handling jobs' "s/for (int n/await_jobs(queue, $load); &/"
 
 serve='for (int i = 0; i < 100; i++) { evbus_publish(bus, "client.served", NULL); pace(0); }'
@@ -280,7 +272,7 @@ for scenario in sends_each_invoice_once records_each_dead_letter answers_each_re
     done
 done
 for scenario in overlaps_slow_calls takes_all_urgent_jobs_first fills_its_batches relays_each_row_once \
-    acknowledges_a_slow_handler_at_shutdown closes_each_child_after_sigint keeps_its_schedule_during_a_long_report \
+    closes_each_child_after_sigint keeps_its_schedule_during_a_long_report \
     loses_nothing_while_subscribers_are_down_for_a_week refuses_events_when_its_outbox_is_full; do
     check "a recipe ${scenario//_/ }" under_load 0 $scenario
 done

@@ -27,11 +27,13 @@ for name in "${!headings[@]}"; do
 done
 check 'the requester compiles without a log' build quiet_requester 'The requester' "$patient"
 for source in examples/*.c; do
+    [ "$source" != examples/worker.c ] || continue # it is running as a recipe
     check "$source compiles without a log" compile_example "$(basename "$source" .c)" "$source"
 done
 check 'the reminders compile without a log' compile_example reminders examples/testing/main.c \
     -Iexamples/testing examples/testing/reminders.c
 start_quiet ask serve
+start_quiet async_worker
 start_quiet cache_invalidation
 start_quiet failover 100000
 start_quiet queue_poll

@@ -11,6 +11,9 @@ trap 'exit 1' HUP INT TERM
 unset "${!EVBUS_@}" "${!REDIS_@}"
 . tests/harness/check.sh
 . tests/harness/servers.sh
+. tests/harness/markdown.sh
+
+check 'the worker of evbus_recipes(7) is examples/worker.c' diff <(fenced man/evbus_recipes.7.md c) examples/worker.c
 
 # The build folder stands in for an installation.
 export PATH=$build:$PATH LD_LIBRARY_PATH=$build${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH} PKG_CONFIG_PATH=$work

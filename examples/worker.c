@@ -1,0 +1,49 @@
+/* worker.c - handles jobs until SIGTERM. Set EVBUS_REDIS_URL. */
+#include <err.h>
+#include <evbus.h>
+#include <signal.h>
+#include <stdio.h>
+
+/* Runs on several threads at once, and must be idempotent. */
+static int send_invoice(evbus_sub *sub, evbus_event *job, void *bus)
+{
+    (void)sub;
+    const char *order = evbus_event_field(job, "id");
+    if (order == NULL)
+        return -1; /* retried, and then a dead letter */
+    printf("invoice for order %s\n", order);
+
+    /* With the job's id, a redelivered job publishes no duplicate. */
+    evbus_event *sent = evbus_event_new("invoice.sent");
+    int rc = evbus_event_set_id(sent, evbus_event_id(job));
+    rc = rc < 0 ? rc : evbus_publish_event(bus, sent, 0);
+    evbus_event_unref(sent);
+    return rc < 0 ? -1 : 0; /* 0 acknowledges the job */
+}
+
+int main(void)
+{
+    int number;
+    sigset_t stop;
+    sigemptyset(&stop);
+    sigaddset(&stop, SIGTERM);
+    sigaddset(&stop, SIGINT);
+    sigprocmask(SIG_BLOCK, &stop, NULL); /* before any thread */
+    setvbuf(stdout, NULL, _IOLBF, 0);
+
+    evbus *bus = evbus_open_env(NULL, "log.stderr=yes publish.dedup=1h "
+                                      "correlation.inherit=yes");
+    evbus_sub *sub = evbus_subscribe(bus, "order.paid",
+                                     "group=invoices retries=3 "
+                                     "deliver=workers key=none",
+                                     send_invoice, bus);
+    if (!sub) /* also if the bus could not be opened */
+        errx(1, "%s", evbus_last_error());
+    sigwait(&stop, &number);
+
+    if (evbus_close(bus, 8000) < 0) /* lets the handlers finish */
+        warnx("%s", evbus_last_error());
+    evbus_unsubscribe(sub); /* waits for those that take longer */
+    evbus_free(bus);        /* acknowledges their jobs */
+    return 0;
+}
