@@ -285,7 +285,8 @@ static void find_advice(const struct evbus *bus, char out[EVB_FAULT_TEXT])
 {
     const char *advice = atomic_load(&bus->advice);
     EVB_PARTITIONS(bus, part)
-        if (evb_fault_read(&part->redis.advice, out, EVB_FAULT_TEXT))
+        if (evb_fault_read(&part->redis.advice, out, EVB_FAULT_TEXT) ||
+            evb_grouped_advise(&part->redis.grouped, out, EVB_FAULT_TEXT))
             return;
     snprintf(out, EVB_FAULT_TEXT, "%s", advice ? advice : "");
 }

@@ -591,12 +591,43 @@ static bool report_missing(const struct evb_grouped *grouped)
     return true;
 }
 
+bool evb_grouped_advise(const struct evb_grouped *grouped, char *out, size_t room)
+{
+    if (!atomic_load(&grouped->has_unsharded))
+        return false;
+    snprintf(
+        out, room,
+        "jobs of groups that were created without sharding, as on a single server, do not run: "
+        "let the other jobs finish, stop all processes, delete the key %s, and set "
+        "cluster.sharding=no",
+        grouped->stream->keys[EVB_KEY_PARTITIONS]);
+    return true;
+}
+
+/* Data from a single server has no partition count, but its channels lack the hash tag. */
+static void check_sharding(struct evb_grouped *grouped)
+{
+    char advice[EVB_FAULT_TEXT];
+    struct evb_text key = {0};
+    size_t count = 0, head = strlen(key_of(grouped)) + 1;
+    EVB_MAP_EACH(&grouped->next.map, slot)
+        if (!memchr(slot->key, '{', slot->length))
+            count += count_missing(slot->value, NULL, &key);
+    bool was_known = atomic_exchange(&grouped->has_unsharded, count > 0);
+    if (count && !was_known && evb_grouped_advise(grouped, advice, sizeof advice))
+        evb_log(grouped->hooks.lacks->log, EVBUS_LOG_WARNING,
+                "redis: %s (group %.*s; such groups: %zu)", advice, (int)(key.length - head),
+                key.ptr + head, count);
+}
+
 static void finish(struct evb_grouped *grouped, bool has_new_epoch)
 {
     bool first = !grouped->known, anew = grouped->anew;
     bool is_reported = has_new_epoch && report_missing(grouped);
     if (!is_reported && (first || has_new_epoch))
         warn_of_missing(grouped);
+    if (grouped->stream->set.sharded)
+        check_sharding(grouped);
     memcpy(grouped->epoch, grouped->stream->facts.epoch, sizeof grouped->epoch);
     forget_types(is_reported ? &grouped->lost : &grouped->types);
     if (is_reported) {

@@ -3,7 +3,7 @@
  * (registry.lua) before the shard is READY and whenever members tell on the channel for
  * it. A call that publishes declares the groups' streams; if the registry has others, the call does
  * nothing, and its answer tells them. The same holds for pattern groups (patterns.lua).
- * Loop only.
+ * Loop only, unless noted.
  */
 #ifndef EVB_REDIS_GROUPED_H
 #define EVB_REDIS_GROUPED_H
@@ -59,6 +59,10 @@ struct evb_grouped {
     bool forgetting, refilling;
     bool patterns_denied;   /* the user may not access their keys: other buses serve them */
     uint64_t patterns_call; /* the last command for events that declared such keys */
+
+    /* read by any thread */
+    atomic_bool
+        has_unsharded; /* a sharded bus has found groups that were created without sharding */
 };
 
 int evb_grouped_init(struct evb_grouped *grouped, struct evb_stream *stream, struct evb_asks *asks,
@@ -69,6 +73,8 @@ void evb_grouped_lost(struct evb_grouped *grouped);
 void evb_grouped_clear(struct evb_grouped *grouped); /* forgets the groups, without a warning */
 bool evb_grouped_is_known(const struct evb_grouped *grouped);
 void evb_grouped_read(struct evb_grouped *grouped); /* once more, if it is being read */
+/* Writes the remedy for `has_unsharded`. False: there are no such groups. Any thread. */
+bool evb_grouped_advise(const struct evb_grouped *grouped, char *out, size_t room);
 /* After a barrier: if the history has been replaced, the next heartbeat reads the registry. */
 void evb_grouped_check_epoch(struct evb_grouped *grouped);
 /* The registry has it, and what was read before was asked before. */
