@@ -16,7 +16,8 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#define NAME_ROOT "name the root CA in tls.ca.file"
+#define NAME_ROOT   "name the root CA in tls.ca.file"
+#define SHARED_NAME "; with several servers, all their certificates need that name"
 
 /* ---- the socket below: OpenSSL's own would raise SIGPIPE ---- */
 
@@ -82,9 +83,10 @@ static const struct {
     long code;
     const char *remedy;
 } verdicts[] = {
-    {X509_V_ERR_HOSTNAME_MISMATCH, "it is for another name: set tls.server.name if that is right"},
+    {X509_V_ERR_HOSTNAME_MISMATCH,
+     "it is for another name: set tls.server.name if that is right" SHARED_NAME},
     {X509_V_ERR_IP_ADDRESS_MISMATCH,
-     "it is not for this address: connect by its name, or set tls.server.name"},
+     "it is not for this address: connect by its name, or set tls.server.name" SHARED_NAME},
     {X509_V_ERR_CERT_HAS_EXPIRED, "renew it on the server; is this machine's clock right?"},
     {X509_V_ERR_CERT_NOT_YET_VALID, "is this machine's clock right?"},
     {X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, "name it, or its issuer, in tls.ca.file"},

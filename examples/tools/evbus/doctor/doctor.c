@@ -122,6 +122,11 @@ bool doctor_is_sharded(const struct doctor *doctor)
     return doctor_text(doctor, "cluster.nodes")[0] && doctor_is_on(doctor, "cluster.sharding");
 }
 
+bool doctor_discovers(const struct doctor *doctor)
+{
+    return doctor_text(doctor, "sentinel.hosts")[0] || doctor_text(doctor, "cluster.nodes")[0];
+}
+
 int64_t doctor_bytes(const struct doctor *doctor, const char *key)
 {
     return cli_bytes(doctor_text(doctor, key));

@@ -34,6 +34,8 @@ struct doctor_place {
 };
 
 #define DOCTOR_CLIENT_USAGE "Reissue tls.cert.file for clients (extendedKeyUsage=clientAuth)"
+#define DOCTOR_AWAIT_SYNC                                                                          \
+    "Wait until INFO on a replica shows master_link_status:up; if it does not, see its log"
 
 enum { DOCTOR_VARIABLE = 256 };
 
@@ -73,6 +75,7 @@ void doctor_say(struct doctor *doctor, const char *check, enum doctor_state stat
 const char *doctor_text(const struct doctor *doctor, const char *key);
 bool doctor_is_on(const struct doctor *doctor, const char *key);
 bool doctor_is_sharded(const struct doctor *doctor);
+bool doctor_discovers(const struct doctor *doctor); /* Sentinels or a Cluster name the masters */
 int64_t doctor_bytes(const struct doctor *doctor, const char *key);
 
 /* Warns of variables that look like Redis settings and that no bus reads. It replaces `environ`
@@ -94,15 +97,25 @@ void doctor_reach_again(struct doctor *doctor); /* the same server, by a new con
 bool doctor_secure(struct doctor *doctor);      /* the part about TLS */
 /* Reports a peer that accepts connections and never replies. */
 void doctor_say_no_backend(struct doctor *doctor);
+/* Reports a server that is silent (`reply` NULL), loading, syncing or busy. False: it is not. */
+bool doctor_say_unready(struct doctor *doctor, const char *check, const redisReply *reply);
 
 /* Everything about a server that is signed in. */
 void doctor_server(struct doctor *doctor);
 void doctor_rights(struct doctor *doctor);
 void doctor_health(struct doctor *doctor); /* memory, persistence, times */
+void doctor_replicas(struct doctor *doctor);
+/* Warns if a failover that starts after `detection_ms`, due to `setting`, reaches outbox.age. */
+void doctor_failover_time(struct doctor *doctor, const char *setting, int64_t detection_ms);
 /* Whether the server may apply the default user's ACL when it loads its append-only file. */
 bool doctor_loads_with_acl(struct doctor *doctor);
 /* The value of a field of INFO; false: none, or INFO is refused. */
 bool doctor_info(struct doctor *doctor, const char *field, char *out, size_t room);
+/* The value of a setting of the server; false: CONFIG GET is refused. */
+bool doctor_config(struct doctor *doctor, const char *name, char *out, size_t room);
+/* Reports that refusal, and which value is `wanted`. */
+void doctor_say_unchecked(struct doctor *doctor, const char *check, const char *name,
+                          const char *wanted);
 
 /* Asks the running services for their retention settings. The bus is connected. */
 void doctor_retention(struct doctor *doctor);

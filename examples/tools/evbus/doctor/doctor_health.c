@@ -9,7 +9,7 @@ enum { PINGS = 5, SLOW_MS = 100, CLOCK_MS = 2000, BUFFER_LEAST = 8 << 20, FULL_P
 
 /* ---- settings of the server ---- */
 
-static bool read_config(struct doctor *doctor, const char *name, char *out, size_t room)
+bool doctor_config(struct doctor *doctor, const char *name, char *out, size_t room)
 {
     redisReply *reply = WIRE_ASK(&doctor->wire, "CONFIG", "GET", name);
     bool there = reply && reply->type == REDIS_REPLY_ARRAY && reply->elements == 2 &&
@@ -24,10 +24,10 @@ static bool read_config(struct doctor *doctor, const char *name, char *out, size
 static bool read_either(struct doctor *doctor, const char *name, const char *field, char *out,
                         size_t room)
 {
-    return read_config(doctor, name, out, room) || doctor_info(doctor, field, out, room);
+    return doctor_config(doctor, name, out, room) || doctor_info(doctor, field, out, room);
 }
 
-static void say_unchecked(struct doctor *doctor, const char *check, const char *name,
+void doctor_say_unchecked(struct doctor *doctor, const char *check, const char *name,
                           const char *wanted)
 {
     if (doctor->wire.fd < 0) /* the connection is lost */
@@ -46,8 +46,8 @@ static void check_buffer(struct doctor *doctor)
     long long hard = 0, soft = 0, event = doctor_bytes(doctor, "event.max.bytes");
     long long least = 4 * event > BUFFER_LEAST ? 4 * event : BUFFER_LEAST;
     int seconds = 0;
-    if (!read_config(doctor, name, value, sizeof value)) {
-        say_unchecked(doctor, "buffer", name, "'pubsub 32mb 8mb 60' is a good value");
+    if (!doctor_config(doctor, name, value, sizeof value)) {
+        doctor_say_unchecked(doctor, "buffer", name, "'pubsub 32mb 8mb 60' is a good value");
         return;
     }
     const char *pubsub = strstr(value, "pubsub ");
@@ -76,7 +76,7 @@ static void check_request_limit(struct doctor *doctor, const char *name)
 {
     char value[32];
     long long encoded = 2 * doctor_bytes(doctor, "event.max.bytes");
-    if (read_config(doctor, name, value, sizeof value) && atoll(value) < encoded)
+    if (doctor_config(doctor, name, value, sizeof value) && atoll(value) < encoded)
         doctor_say(doctor, "buffer", DOCTOR_WARNING,
                    "Redis disconnects a publisher whose message exceeds %.1f MB, and an encoded "
                    "event can take %.1f MB\nRaise it in redis-cli: CONFIG SET %s %lld; or set "
@@ -125,7 +125,7 @@ static void check_memory(struct doctor *doctor)
     bool is_full = check_usage(doctor, wanted);
     if (!read_either(doctor, "maxmemory-policy", "maxmemory_policy", policy, sizeof policy) ||
         !read_either(doctor, "maxmemory", "maxmemory", limit, sizeof limit)) {
-        say_unchecked(doctor, "memory", "maxmemory-policy", "it must be noeviction");
+        doctor_say_unchecked(doctor, "memory", "maxmemory-policy", "it must be noeviction");
         return;
     }
     long long most = atoll(limit);
@@ -146,21 +146,6 @@ static void check_memory(struct doctor *doctor)
         doctor_say(doctor, "memory", DOCTOR_OK, "noeviction, maxmemory is %lld MiB", most >> 20);
     else
         doctor_say(doctor, "memory", DOCTOR_OK, "noeviction, no limit");
-}
-
-/* INFO counts the usable replicas only while min-replicas-to-write is in effect. */
-static void check_replicas(struct doctor *doctor)
-{
-    char usable[16], needed[16] = "1";
-    if (!doctor_is_on(doctor, "history.enabled") ||
-        !doctor_info(doctor, "min_slaves_good_slaves", usable, sizeof usable))
-        return;
-    read_config(doctor, "min-replicas-to-write", needed, sizeof needed);
-    if (atoll(usable) < atoll(needed))
-        doctor_say(doctor, "replicas", DOCTOR_WRONG,
-                   "Redis refuses events because it has too few usable replicas: %s (NOREPLICAS)\n"
-                   "Restore the replicas, or lower min-replicas-to-write",
-                   usable);
 }
 
 /* ---- what a restart leaves ---- */
@@ -242,8 +227,7 @@ static void check_loading(struct doctor *doctor)
 static int64_t resend_window_ms(const struct doctor *doctor)
 {
     int64_t ms = 0;
-    bool applies = doctor->has_window || doctor_text(doctor, "sentinel.hosts")[0] ||
-                   doctor_text(doctor, "cluster.nodes")[0];
+    bool applies = doctor->has_window || doctor_discovers(doctor);
     if (applies && doctor_is_on(doctor, "publish.resend"))
         cli_duration(doctor_text(doctor, "failover.window"), 0, INT32_MAX, &ms);
     return ms;
@@ -253,7 +237,7 @@ static int64_t resend_window_ms(const struct doctor *doctor)
 static void check_fsync(struct doctor *doctor)
 {
     char policy[16] = "everysec";
-    bool is_known = read_config(doctor, "appendfsync", policy, sizeof policy);
+    bool is_known = doctor_config(doctor, "appendfsync", policy, sizeof policy);
     int seconds = strcmp(policy, "always") == 0 ? 0 : strcmp(policy, "no") == 0 ? 30 : 2;
     if (resend_window_ms(doctor) >= seconds * INT64_C(1000) || doctor->wire.fd < 0)
         return;
@@ -269,9 +253,10 @@ static void check_persistence(struct doctor *doctor)
 {
     char aof[16], saved[16], written[16], save[256] = "";
     if (!read_either(doctor, "appendonly", "aof_enabled", aof, sizeof aof)) {
-        say_unchecked(doctor, "persistence", "appendonly",
-                      "to survive a restart, it must be yes, and the user default must have all "
-                      "permissions even if it is disabled");
+        doctor_say_unchecked(
+            doctor, "persistence", "appendonly",
+            "to survive a restart, it must be yes, and the user default must have all "
+            "permissions even if it is disabled");
         return;
     }
     bool on = strcmp(aof, "yes") == 0 || strcmp(aof, "1") == 0;
@@ -279,7 +264,7 @@ static void check_persistence(struct doctor *doctor)
                    strcmp(saved, "ok") != 0) ||
                   (doctor_info(doctor, "aof_last_write_status", written, sizeof written) &&
                    strcmp(written, "ok") != 0);
-    bool snapshots = read_config(doctor, "save", save, sizeof save) && save[0];
+    bool snapshots = doctor_config(doctor, "save", save, sizeof save) && save[0];
     if (failed)
         doctor_say(
             doctor, "persistence", DOCTOR_WRONG,
@@ -358,7 +343,7 @@ void doctor_health(struct doctor *doctor)
     check_request_limit(doctor, "client-query-buffer-limit");
     check_buffer(doctor);
     check_memory(doctor);
-    check_replicas(doctor);
+    doctor_replicas(doctor);
     check_persistence(doctor);
     check_round_trip(doctor);
     check_clock(doctor);

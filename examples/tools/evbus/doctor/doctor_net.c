@@ -9,6 +9,8 @@
 #include <string.h>
 #include <sys/un.h>
 
+#define SILENT_REMEDY "The server may be stopped or overloaded: see its log"
+
 /* ---- its name ---- */
 
 static bool is_numeric(const char *host)
@@ -71,6 +73,17 @@ static const struct {
     {EACCES, "Set 'unixsocketperm 770' in redis.conf, and add this user to the socket's group"},
 };
 
+/* With Sentinel or a Cluster, redis.host is unused, and no setting has a master's address. */
+static const char *discovery_remedy(const struct doctor *doctor)
+{
+    if (!doctor->optional)
+        return "If this master is down, restart it or wait for a failover. Otherwise check the "
+               "network, the firewall and the address that it announces";
+    if (doctor->signed_by == &doctor->sentinel_login)
+        return "Start this Sentinel, check the network and the firewall, or correct sentinel.hosts";
+    return "Start this node, check the network and the firewall, or correct cluster.nodes";
+}
+
 static void say_fault(struct doctor *doctor, int error)
 {
     const char *remedy = "Check the network and the address";
@@ -78,6 +91,8 @@ static void say_fault(struct doctor *doctor, int error)
     for (size_t i = 0; i < sizeof faults / sizeof faults[0]; i++)
         if (faults[i].error == error)
             remedy = faults[i].remedy;
+    if (doctor_discovers(doctor))
+        remedy = discovery_remedy(doctor);
     if (error == ETIMEDOUT)
         doctor_say(doctor, check, DOCTOR_AWAY, "%s does not answer within %g s\n%s", doctor->at,
                    (double)doctor->wait_ms / 1000, remedy);
@@ -132,9 +147,35 @@ static bool connect_host(struct doctor *doctor, const struct doctor_place *place
 void doctor_say_no_backend(struct doctor *doctor)
 {
     doctor_say(doctor, "login", DOCTOR_AWAY,
-               "%s accepts connections, but sends no reply\nIf it is a proxy, its Redis may be "
-               "down: check the proxy's backends. Otherwise see the server's log",
-               doctor->at);
+               "%s accepts connections, but sends no reply\n" SILENT_REMEDY "%s", doctor->at,
+               doctor_discovers(doctor)
+                   ? ""
+                   : ". If it is a proxy, its Redis may be down: check the proxy's backends");
+}
+
+/* ---- a server that is not ready ---- */
+
+static const struct {
+    const char *prefix, *fault, *remedy;
+} delays[] = {
+    {"LOADING", "Redis is still loading its data",
+     "Wait: 'redis-cli info persistence' shows loading_eta_seconds"},
+    {"MASTERDOWN", "this replica is syncing, or has lost its master", DOCTOR_AWAIT_SYNC},
+    {"BUSY ", "Redis is busy with a script", "Wait, or run in redis-cli: SCRIPT KILL"},
+};
+
+bool doctor_say_unready(struct doctor *doctor, const char *check, const redisReply *reply)
+{
+    if (!reply) {
+        doctor_say(doctor, check, DOCTOR_AWAY, "%s\n" SILENT_REMEDY, doctor->wire.why);
+        return true;
+    }
+    for (size_t i = 0; i < sizeof delays / sizeof delays[0]; i++)
+        if (reply_is_error(reply, delays[i].prefix)) {
+            doctor_say(doctor, check, DOCTOR_AWAY, "%s\n%s", delays[i].fault, delays[i].remedy);
+            return true;
+        }
+    return false;
 }
 
 /* ---- login ---- */
@@ -336,10 +377,10 @@ static bool sign_in(struct doctor *doctor, const struct doctor_login *login)
     bool done = reply && reply->type != REDIS_REPLY_ERROR;
     if (!reply)
         say_no_answer(doctor, login->tls);
-    else if (!done)
-        say_refusal(doctor, login, reply);
-    else
+    else if (done)
         read_hello(doctor, reply);
+    else if (!doctor_say_unready(doctor, "login", reply))
+        say_refusal(doctor, login, reply);
     freeReplyObject(reply);
     if (done && exposed)
         doctor_say(doctor, "login", DOCTOR_WARNING,

@@ -26,12 +26,14 @@ static const char *next_place(const char *list, int port, struct doctor_place *o
 
 /* ---- the majority ---- */
 
+enum standby { STANDBY_NONE, STANDBY_DOWN, STANDBY_SYNCING, STANDBY_READY }; /* worst first */
+
 struct answer { /* of a Sentinel or a Cluster node */
     char at[300];
     struct doctor_place masters[DOCTOR_MASTERS];
     int count;
-    long long epoch;  /* a Sentinel's; -1: unknown */
-    bool has_replica; /* a Sentinel knows one that could be promoted */
+    long long epoch;      /* a Sentinel's; -1: unknown */
+    enum standby standby; /* the best replica that a Sentinel knows */
 };
 
 /* Nodes of one Cluster may differ in some masters, during a failover. */
@@ -103,7 +105,7 @@ static bool read_master(struct doctor *doctor, struct doctor_place *master)
     } else if (reply_is_error(reply, "NOAUTH")) {
         doctor_say(doctor, "sentinel", DOCTOR_REFUSED,
                    "it requires a password\nSet sentinel.password");
-    } else {
+    } else if (!doctor_say_unready(doctor, "sentinel", reply)) {
         doctor_say(doctor, "sentinel", DOCTOR_AWAY, "the Sentinel reports no master\nSee its log");
     }
     freeReplyObject(reply);
@@ -131,19 +133,30 @@ static void check_quorum(struct doctor *doctor, const char *name, const redisRep
     freeReplyObject(reply);
 }
 
-/* If SENTINEL REPLICAS is denied, replicas that are down count as usable. */
-static bool has_replica(struct doctor *doctor, const char *name, const redisReply *master)
+static enum standby standby_of(const redisReply *replica)
+{
+    const char *flags = reply_field(replica, "flags");
+    const char *link = reply_field(replica, "master-link-status");
+    if (!flags || number_of(replica, "slave-priority") == 0)
+        return STANDBY_NONE;
+    if (strstr(flags, "down"))
+        return STANDBY_DOWN;
+    return link && strcmp(link, "ok") != 0 ? STANDBY_SYNCING : STANDBY_READY;
+}
+
+/* If SENTINEL REPLICAS is denied, every replica counts as ready. */
+static enum standby find_standby(struct doctor *doctor, const char *name, const redisReply *master)
 {
     redisReply *reply = WIRE_ASK(&doctor->wire, "SENTINEL", "REPLICAS", name);
     bool listed = reply && reply->type == REDIS_REPLY_ARRAY;
-    bool usable = !listed && number_of(master, "num-slaves") != 0;
+    enum standby best =
+        listed || number_of(master, "num-slaves") == 0 ? STANDBY_NONE : STANDBY_READY;
     for (size_t i = 0; listed && i < reply->elements; i++) {
-        const char *flags = reply_field(reply->element[i], "flags");
-        usable |=
-            flags && !strstr(flags, "down") && number_of(reply->element[i], "slave-priority") != 0;
+        enum standby standby = standby_of(reply->element[i]);
+        best = standby > best ? standby : best;
     }
     freeReplyObject(reply);
-    return usable;
+    return best;
 }
 
 static void check_failover(struct doctor *doctor, struct answer *answer)
@@ -152,7 +165,10 @@ static void check_failover(struct doctor *doctor, struct answer *answer)
     redisReply *master = WIRE_ASK(&doctor->wire, "SENTINEL", "MASTER", name);
     check_quorum(doctor, name, master);
     answer->epoch = number_of(master, "config-epoch");
-    answer->has_replica = has_replica(doctor, name, master);
+    answer->standby = find_standby(doctor, name, master);
+    int down_ms = number_of(master, "down-after-milliseconds");
+    if (down_ms > 0)
+        doctor_failover_time(doctor, "down-after-milliseconds", down_ms);
     freeReplyObject(master);
 }
 
@@ -166,11 +182,21 @@ static void judge_sentinels(struct doctor *doctor, const struct answer *answers,
                             const struct answer *best)
 {
     const char *name = doctor_text(doctor, "sentinel.master");
-    if (!best->has_replica)
+    if (best->standby == STANDBY_NONE)
         doctor_say(doctor, "sentinel", DOCTOR_WARNING,
                    "%s: no failover is possible: %s has no replica that could be promoted\nStart "
-                   "one with 'replicaof' and a 'replica-priority' above 0 in its redis.conf",
+                   "one with 'replicaof' and a 'replica-priority' above 0 in its redis.conf; "
+                   "Sentinels find a new replica within 10 s",
                    best->at, name);
+    else if (best->standby == STANDBY_DOWN)
+        doctor_say(doctor, "sentinel", DOCTOR_WARNING,
+                   "%s: no failover is possible: %s has no replica that is up and could be "
+                   "promoted\nRestore those that SENTINEL REPLICAS %s lists as down",
+                   best->at, name, name);
+    else if (best->standby == STANDBY_SYNCING)
+        doctor_say(doctor, "sentinel", DOCTOR_WARNING,
+                   "%s: no replica of %s is in sync with the master\n" DOCTOR_AWAIT_SYNC, best->at,
+                   name);
     for (const struct answer *answer = answers; answer < answers + count; answer++)
         if (!agree(answer, best))
             doctor_say(doctor, "sentinel", DOCTOR_WARNING,
@@ -307,7 +333,7 @@ static int ask_masters(struct doctor *doctor, struct doctor_place *masters)
                    "the user %s may not run CLUSTER SLOTS\nAs an administrator, run on every node: "
                    "ACL SETUSER %s +cluster|slots",
                    doctor->user, doctor->user);
-    else
+    else if (!doctor_say_unready(doctor, "cluster", reply))
         doctor_say(doctor, "cluster", DOCTOR_AWAY,
                    "this server is not a Redis Cluster node\nSet redis.host for a single server, "
                    "instead of cluster.nodes");

@@ -114,7 +114,12 @@ static void ask_role(struct doctor *doctor, struct master *master)
 
 static void say_replica(struct doctor *doctor, const struct master *master)
 {
-    if (master->host[0])
+    if (doctor_discovers(doctor))
+        doctor_say(doctor, "role", DOCTOR_AWAY,
+                   "%s is reported as the master, but is a replica\nA failover may be in progress: "
+                   "try again, and see the servers' logs if this persists",
+                   doctor->at);
+    else if (master->host[0])
         doctor_say(doctor, "role", DOCTOR_AWAY,
                    "%s is a replica of %s:%s, and events go through the master\nSet redis.host=%s "
                    "and redis.port=%s, or name the Sentinels in sentinel.hosts",
@@ -210,8 +215,7 @@ static void check_tracking(struct doctor *doctor)
 
 static void check_failover(struct doctor *doctor)
 {
-    if (doctor_text(doctor, "sentinel.hosts")[0] || doctor_text(doctor, "cluster.nodes")[0] ||
-        (doctor->role[0] && strcmp(doctor->role, "master") != 0))
+    if (doctor_discovers(doctor) || (doctor->role[0] && strcmp(doctor->role, "master") != 0))
         return;
     check_window(doctor);
     check_tracking(doctor);
@@ -249,27 +253,23 @@ static void check_cluster(struct doctor *doctor)
 static bool is_ready(struct doctor *doctor)
 {
     redisReply *reply = WIRE_ASK(&doctor->wire, "PING");
-    bool loading = reply_is_error(reply, "LOADING"), noauth = reply_is_error(reply, "NOAUTH");
-    if (!reply)
-        doctor_say(doctor, "server", DOCTOR_AWAY,
-                   "%s\nCheck that this is a Redis port, and see the server's log",
-                   doctor->wire.why);
-    if (loading)
-        doctor_say(doctor, "server", DOCTOR_AWAY,
-                   "Redis is still loading its data\nWait: 'redis-cli info persistence' shows "
-                   "loading_eta_seconds");
+    bool unready = doctor_say_unready(doctor, "server", reply),
+         noauth = reply_is_error(reply, "NOAUTH");
     if (noauth)
         doctor_say(doctor, "server", DOCTOR_REFUSED,
                    "Redis requires a password, and the settings have none\nSet redis.password, or "
                    "REDISCLI_AUTH in the environment");
     freeReplyObject(reply);
-    return reply && !loading && !noauth;
+    return !unready && !noauth;
 }
 
 void doctor_server(struct doctor *doctor)
 {
-    if (!is_ready(doctor))
+    if (!is_ready(doctor)) {
+        if (strcmp(doctor->role, "replica") == 0) /* waiting alone would not help */
+            check_role(doctor);
         return;
+    }
     check_version(doctor);
     check_role(doctor);
     if (strcmp(doctor->mode, "sentinel") == 0)

@@ -17,10 +17,6 @@ static const struct {
      "Renew it on the server ('tls-cert-file' in redis.conf); 'date' shows this machine's clock"},
     {X509_V_ERR_CERT_NOT_YET_VALID,
      "Correct the clock of this machine, or of the machine that issued the certificate"},
-    {X509_V_ERR_HOSTNAME_MISMATCH,
-     "Connect with a name from the certificate, or set tls.server.name to that name"},
-    {X509_V_ERR_IP_ADDRESS_MISMATCH,
-     "Connect with a name from the certificate, or set tls.server.name to that name"},
     {X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT, "Set tls.ca.file to a copy of this certificate"},
     {X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN, "Set tls.ca.file to the certificate of its root CA"},
     {X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT,
@@ -141,6 +137,18 @@ static void list_names(SSL *ssl, char *out, size_t room)
     GENERAL_NAMES_free(names);
 }
 
+/* tls.server.name applies to every server, so one server's own name fails after a failover. */
+static const char *name_remedy(const struct doctor *doctor)
+{
+    if (!doctor_discovers(doctor) || doctor->optional)
+        return "Connect with a name from the certificate";
+    if (doctor_text(doctor, "cluster.nodes")[0])
+        return "Give each node its certificate's name as 'cluster-announce-hostname'";
+    return "Make the Sentinels report the certificates' names: turn on 'resolve-hostnames' and "
+           "'announce-hostnames', and use the names in 'sentinel monitor' and in each server's "
+           "'replica-announce-ip'";
+}
+
 static void say_verdict(struct doctor *doctor, SSL *ssl, int code, const char *name)
 {
     const char *remedy = "Inspect it with: openssl s_client -showcerts -connect";
@@ -163,8 +171,10 @@ static void say_verdict(struct doctor *doctor, SSL *ssl, int code, const char *n
                    name);
     else if (named)
         doctor_say(doctor, "tls", DOCTOR_REFUSED,
-                   "the server's certificate is not for %s, but for %s\n%s", name,
-                   names[0] ? names : "no DNS name", remedy);
+                   "the server's certificate is not for %s, but for %s\n%s%s. Or set "
+                   "tls.server.name to a name that all servers' certificates have",
+                   name, names[0] ? names : "no DNS name", name_remedy(doctor),
+                   doctor_text(doctor, "tls.server.name")[0] ? ", and clear tls.server.name" : "");
     else
         doctor_say(
             doctor, "tls", DOCTOR_REFUSED, "the server's certificate was rejected: %s\n%s%s%s",
