@@ -238,7 +238,11 @@ static void check_fsync(struct doctor *doctor)
 {
     char policy[16] = "everysec";
     bool is_known = doctor_config(doctor, "appendfsync", policy, sizeof policy);
-    int seconds = strcmp(policy, "always") == 0 ? 0 : strcmp(policy, "no") == 0 ? 30 : 2;
+    int seconds = 2;
+    if (strcmp(policy, "always") == 0)
+        seconds = 0;
+    else if (strcmp(policy, "no") == 0)
+        seconds = 30;
     if (resend_window_ms(doctor) >= seconds * INT64_C(1000) || doctor->wire.fd < 0)
         return;
     doctor_say(doctor, "fsync", DOCTOR_HINT,

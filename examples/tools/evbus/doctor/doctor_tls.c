@@ -250,7 +250,8 @@ bool doctor_secure(struct doctor *doctor)
 {
     const struct doctor_place *place = &doctor->place;
     const char *set = doctor_text(doctor, "tls.server.name");
-    const char *name = set[0] ? set : place->server[0] ? place->server : place->host;
+    const char *host = place->server[0] ? place->server : place->host;
+    const char *name = set[0] ? set : host;
     struct inspection found = {.alias = set[0] ? "" : place->alias};
     ERR_clear_error();
     SSL *ssl = make_tls(doctor, name);
