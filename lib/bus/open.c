@@ -40,6 +40,7 @@
 
 /* Without a log: how long the program has to set one, and when the first connection is overdue. */
 enum { GRACE_MS = 2000, OVERDUE_S = 10 };
+enum { DEFER_MS = 10000 }; /* see struct evb_log_deferred */
 
 /* Each failure is preceded by a warning, so its end has the same level. A first connection within
  * the grace period is healthy: the password may be set late, or only a second address may work. */
@@ -140,6 +141,8 @@ static void on_redis_state(enum evb_redis_state from, enum evb_redis_state to, c
         part->has_tried = true;
         evb_op_start_deferred(bus);
     }
+    if (evb_log_has_deferred(&bus->log))
+        evb_timer_within(&bus->start_timer, DEFER_MS);
 }
 
 /* `refusal` NULL: Redis confirmed it. */
@@ -559,15 +562,16 @@ static bool awaits_first_connection(const struct evbus *bus)
     return false;
 }
 
-/* Fires when the grace period ends, and again when the first connection is overdue. */
+/* Fires after the grace period, when the first connection is overdue, and for a deferred line. */
 static void on_start_timer(void *user)
 {
     struct evbus *bus = user;
     char why[EVB_FAULT_TEXT];
     bool is_overdue = atomic_load(&bus->has_released_log);
     evb_bus_release_log(bus);
-    if (!awaits_first_connection(bus) || !evb_bus_away(bus, why))
+    if (bus->warned_of_no_connection || !awaits_first_connection(bus) || !evb_bus_away(bus, why))
         return;
+    bus->warned_of_no_connection = is_overdue;
     if (is_overdue)
         evb_log_last_resort(&bus->log,
                             "no connection to Redis %d s after opening; still trying (see `evbus "

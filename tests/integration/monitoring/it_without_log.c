@@ -1,6 +1,7 @@
 /* it_without_log.c - which warnings reach standard error without a log, when, and how often. Each
  * case runs this program again, because the library notes descriptor 2 when it is loaded. */
 #include "bus/bus.h"
+#include "bus/recover.h"
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/clock.h"
@@ -202,6 +203,95 @@ static int run_lasting_fault(const char *kind)
     return 0;
 }
 
+enum { ROUNDS = 6, FLAPS = 8, GAPS = 1000 };
+
+static void log_lesser_warnings(evbus *bus, unsigned *seed)
+{
+    for (int i = rand_r(seed) % 20; i >= 0; i--)
+        evb_log(&bus->log, EVBUS_LOG_WARNING, "lesser x%d", rand_r(seed));
+}
+
+static bool pass_noisy_seconds(evbus *bus, int seconds, unsigned *seed)
+{
+    for (int i = 0; i < seconds; i++) {
+        log_lesser_warnings(bus, seed);
+        if (!clock_advance(1000, NULL))
+            return false;
+    }
+    return true;
+}
+
+static void log_gap(evbus *bus, const char *name, int number)
+{
+    char type[40];
+    snprintf(type, sizeof type, "%s%d", name, number);
+    evb_recover_count_gap(bus, &(struct evb_gap){EVB_LOSS_TRIMMED, "trimmed", 1, 2, 1, type});
+}
+
+static int run_losses(unsigned seed)
+{
+    evbus *bus = evbus_open_url("", NULL);
+    for (int i = 0; i < ROUNDS; i++) {
+        if (!pass_noisy_seconds(bus, 1 + rand_r(&seed) % 10, &seed))
+            return 1;
+        log_gap(bus, "single", i);
+        evb_log(&bus->log, EVBUS_LOG_ERROR, "error x%d", i);
+    }
+    for (int i = 0; i < GAPS; i++)
+        log_gap(bus, "flood", i);
+    evb_log(&bus->log, EVBUS_LOG_ERROR, "error after the gaps");
+    evbus_free(bus);
+    return 0;
+}
+
+static evbus *flapping;
+static atomic_bool is_cut;
+
+static void cut_connection(struct evb_job *job)
+{
+    (void)job;
+    evb_redis_lose(&flapping->partition->redis, EVBUS_EAWAY, "cut");
+    atomic_store(&is_cut, true);
+}
+
+static bool take_cut(void *unused)
+{
+    (void)unused;
+    return atomic_exchange(&is_cut, false);
+}
+
+/* A wrong password keeps the connection down. */
+static bool set_connection(bool is_up)
+{
+    static struct evb_job job = {.run = cut_connection};
+    if (evbus_set_password(flapping, is_up ? "pw" : "wrong") != 0)
+        return false;
+    if (is_up)
+        return evbus_reconnect(flapping) == 0 && evbus_wait_connected(flapping, PATIENCE_MS) == 0;
+    return evb_bus_post(flapping, &job) && until(take_cut, NULL, PATIENCE_MS);
+}
+
+/* Each round ends with a line that gives the true state. The last one frees the bus at once. */
+static int run_flapping(unsigned seed)
+{
+    bool is_up = true;
+    flapping = evbus_open_env(NULL, LOGIN("noinfo"));
+    bool is_good = evbus_wait_connected(flapping, PATIENCE_MS) == 0;
+    for (int round = 1; round <= ROUNDS; round++) {
+        for (int i = 2 * FLAPS + rand_r(&seed) % 2; is_good && i > 0; i--) {
+            is_up = !is_up;
+            is_good =
+                set_connection(is_up) && pass_noisy_seconds(flapping, rand_r(&seed) % 2, &seed);
+        }
+        if (round < ROUNDS)
+            is_good = is_good && pass_noisy_seconds(flapping, 30, &seed);
+        else
+            evbus_free(flapping);
+        fputs(is_up ? "state up\n" : "state down\n", stderr);
+    }
+    return !is_good;
+}
+
 /* ---- the tests ---- */
 
 static struct server *start_server(void)
@@ -218,12 +308,17 @@ static struct server *start_server(void)
     return server;
 }
 
-static int count_lines(const char *text)
+static int count_text(const char *text, const char *part)
 {
     int count = 0;
-    for (; *text; text++)
-        count += *text == '\n';
+    for (; (text = strstr(text, part)); text++)
+        count++;
     return count;
+}
+
+static int count_lines(const char *text)
+{
+    return count_text(text, "\n");
 }
 
 START_TEST(only_faults_are_written)
@@ -289,8 +384,52 @@ START_TEST(lasting_fault_takes_few_lines)
 }
 END_TEST
 
+static struct program *run_seeded(char *name)
+{
+    char seed[12];
+    snprintf(seed, sizeof seed, "%u", suite_seed(name));
+    struct program *program = program_start(NULL, (char *[]){self, name, seed, NULL});
+    ck_assert_int_eq(program_end(program), 0);
+    return program;
+}
+
+START_TEST(lesser_warnings_hide_no_loss_or_error)
+{
+    struct program *program = run_seeded("losses");
+    ck_assert_int_eq(count_text(program->err, "events of single"), ROUNDS);
+    ck_assert_int_eq(count_text(program->err, ": error "), ROUNDS + 1);
+    ck_assert_int_gt(count_text(program->err, "events of flood"), 0);
+    ck_assert_int_lt(count_text(program->err, "events of flood"), 2 * EVB_LOG_BURST);
+    program_free(program);
+}
+END_TEST
+
+START_TEST(last_line_about_the_connection_is_true)
+{
+    struct server *server = server_start(USERS);
+    setenv("EVBUS_REDIS_URL", server->url, 1);
+    program_set_patience();
+    struct program *program = run_seeded("flapping");
+    ck_assert_int_eq(count_text(program->err, "\nstate "), ROUNDS);
+    ck_assert_int_lt(count_text(program->err, ": redis: "), ROUNDS * FLAPS);
+    const char *said = "nothing";
+    for (char *line = strtok(program->err, "\n"); line; line = strtok(NULL, "\n")) {
+        if (strstr(line, ": redis: "))
+            said = strstr(line, "connected after") ? "state up" : "state down";
+        else if (strncmp(line, "state ", 6) == 0)
+            ck_assert_str_eq(said, line);
+    }
+    program_free(program);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
+    if (argc == 3 && strcmp(argv[1], "losses") == 0)
+        return run_losses((unsigned)strtoul(argv[2], NULL, 10));
+    if (argc == 3 && strcmp(argv[1], "flapping") == 0)
+        return run_flapping((unsigned)strtoul(argv[2], NULL, 10));
     if (argc == 3 && strcmp(argv[1], "row") == 0)
         return run_row(&rows[atoi(argv[2])]);
     if (argc == 2 && strcmp(argv[1], "outage") == 0)
@@ -308,5 +447,7 @@ int main(int argc, char **argv)
     suite_add_tcase(suite, grace);
     suite_add(suite, "outage", later_outage_takes_few_lines, 90);
     suite_add_loop(suite, "lasting", lasting_fault_takes_few_lines, 90, 3);
+    suite_add(suite, "budgets", lesser_warnings_hide_no_loss_or_error, 90);
+    suite_add(suite, "connection", last_line_about_the_connection_is_true, 90);
     return suite_run(suite, argc, argv);
 }
