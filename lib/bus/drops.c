@@ -26,7 +26,7 @@ enum { DETAIL_EMPTY, DETAIL_BUSY, DETAIL_READY };
 
 struct tally {
     _Atomic int64_t events;    /* not logged yet */
-    _Atomic uintptr_t subject; /* the subscription or queue of the first; 0: none */
+    _Atomic uintptr_t subject; /* the subscription or group of the first; 0: none */
     atomic_bool others;        /* some have another subject */
     atomic_int detail_state;
     char detail[DETAIL_TEXT]; /* about the first */
@@ -47,7 +47,8 @@ struct evb_drops {
     "or set outbox.file"
 #define CLOSE_LONGER                                                                               \
     "closing had not finished; give it more time (close.timeout at exit), or set outbox.file"
-#define NOT_HANDLED   "not handled because of a failure in the handler"
+#define IN_HANDLER    " because of a failure in the handler"
+#define NOT_HANDLED   "not handled" IN_HANDLER
 #define POSITIVE_HINT " (a handler returns 0 for success, unlike evbus_publish())"
 
 /* A line is "N events were " + what + detail + remedy. */
@@ -106,7 +107,7 @@ static const struct {
                                "any process can claim it again, this one until its third failure"},
     [EVB_DROP_HANDLER_FAILED] = {NOT_HANDLED, "it is skipped, and no retry follows"},
     [EVB_DROP_DEAD_LETTER] =
-        {NOT_HANDLED,
+        {"not handled",
          "no retry follows, and such a job becomes a dead letter; see `evbus dead list`"},
 };
 
@@ -233,6 +234,11 @@ static void describe(const struct evbus *bus, const struct evb_drop *drop, char 
         snprintf(detail, DETAIL_TEXT,
                  " of %s %.300s; one takes %lld bytes of memory, which exceeds bytes=%lld", of,
                  pattern, (long long)drop->size, (long long)drop->max_bytes);
+    else if (drop->group)
+        snprintf(detail, DETAIL_TEXT, " by %.590s", drop->detail);
+    else if (drop->cause == EVB_DROP_DEAD_LETTER)
+        snprintf(detail, DETAIL_TEXT, IN_HANDLER " of %s %.255s (%.300s)", of, pattern,
+                 drop->detail);
     else if (sub && drop->detail)
         snprintf(detail, DETAIL_TEXT, " of %s %.255s (%.350s)", of, pattern, drop->detail);
     else if (sub && id)
@@ -256,6 +262,17 @@ static void append_quoted(char detail[DETAIL_TEXT], const char *label, const cha
     snprintf(detail + length, DETAIL_TEXT - length, ", %s \"%s\"", label, text);
 }
 
+/* Whether the handler's last error adds to the line. An absent field may be optional, so it counts
+ * only if the handler has returned that error. */
+static bool is_error_relevant(const struct evb_drop *drop, int returned)
+{
+    struct evb_failure error = evb_failure_keep();
+    const char *reason = drop->reason ? drop->reason : drop->detail;
+    if (!error.is_new || (reason && strstr(reason, error.text)))
+        return false;
+    return !(error.missing & EVB_NO_FIELD) || returned == error.code;
+}
+
 /* A failure outside the event's handler call, such as a timeout, has no return value or error. */
 static void append_cause(char detail[DETAIL_TEXT], const struct evb_drop *drop)
 {
@@ -266,7 +283,7 @@ static void append_cause(char detail[DETAIL_TEXT], const struct evb_drop *drop)
         snprintf(detail + length, DETAIL_TEXT - length, ", which returned %d%s", call->returned,
                  call->returned > 0 ? POSITIVE_HINT : "");
     append_quoted(detail, "with the reason", drop->reason);
-    if (is_in_call && *evb_failure_flag())
+    if (is_in_call && is_error_relevant(drop, call->returned))
         append_quoted(detail, "after the error", evbus_last_error());
 }
 
@@ -275,15 +292,16 @@ static void add(struct evbus *bus, const struct evb_drop *drop, bool unexpected,
 {
     struct evb_drops *drops = bus->drops;
     struct tally *tally = &drops->tallies[drop->cause][unexpected];
+    uintptr_t subject = (uintptr_t)(drop->sub ? drop->sub : drop->group);
     int empty = DETAIL_EMPTY;
     if (events == 0)
         return;
     if (atomic_compare_exchange_strong(&tally->detail_state, &empty, DETAIL_BUSY)) {
-        atomic_store(&tally->subject, (uintptr_t)drop->sub);
+        atomic_store(&tally->subject, subject);
         describe(bus, drop, tally->detail);
         append_cause(tally->detail, drop);
         atomic_store(&tally->detail_state, DETAIL_READY);
-    } else if (empty == DETAIL_READY && atomic_load(&tally->subject) != (uintptr_t)drop->sub) {
+    } else if (empty == DETAIL_READY && atomic_load(&tally->subject) != subject) {
         atomic_store(&tally->others, true);
     }
     bool is_first = atomic_fetch_add(&tally->events, events) == 0;

@@ -33,8 +33,11 @@ static int find(const evbus_event *event, const char *path, struct evb_text *num
     if (why)
         return evb_fail(EVBUS_EPARSE, "data is not JSON: %s at byte %zu", why, at);
     const char *value = has_json ? evb_json_find(data.ptr, data.length, path, &length) : NULL;
-    if (!value || *value == 'n') /* null */
-        return evb_fail(EVBUS_ENOENT, "the event has no field %.200s", path);
+    if (!value || *value == 'n') { /* null */
+        evb_fail(EVBUS_ENOENT, "the event has no field %.200s", path);
+        evb_none(EVB_NO_FIELD);
+        return EVBUS_ENOENT;
+    }
     size_t quote = *value == '"';
     *number = (struct evb_text){value + quote, (uint32_t)(length - 2 * quote)};
     if (!is_number(*number))

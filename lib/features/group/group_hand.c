@@ -57,11 +57,15 @@ static void count_end(const struct evb_hold *hold, int state, const evbus_event 
         evb_sub_report_failure(sub, event, reason, state == FAILED && hold->base.attempt <= 2);
         return;
     }
+    evb_sub_count_failure(sub);
+    if (!event) { /* the next member stores the dead letter, and logs it */
+        evb_count(sub->metrics, EVB_COUNT_failed, 1);
+        return;
+    }
     char job[240];
-    const char *id = event ? evbus_event_id(event) : NULL;
+    const char *id = evbus_event_id(event);
     snprintf(job, sizeof job, "group %.64s%s%.128s", hold->group_name, id ? ", job " : "",
              id ? id : "");
-    evb_sub_count_failure(sub);
     evb_drop(sub->metrics, &(struct evb_drop){.cause = EVB_DROP_DEAD_LETTER,
                                               .events = 1,
                                               .detail = job,
@@ -312,7 +316,7 @@ void evb_hold_withdraw(evbus_sub *sub)
 
 bool evb_hold_time_out(struct evb_hold *hold, const char *reason)
 {
-    if (!end(hold, BEGUN, TIMED_OUT, hold->copy, NULL))
+    if (!end(hold, BEGUN, TIMED_OUT, hold->copy, hold->final ? reason : NULL))
         return false;
     set_delay(hold, -1);
     keep_reason(hold, reason);

@@ -129,12 +129,8 @@ static void note_loss(struct evb_group *group)
 static void bury_unread(struct evb_group *group, const struct evb_group_hand *hand)
 {
     struct evb_hold *hold = evb_group_track(group, NULL, hand, 0, 0);
-    if (!hold)
-        return;
-    evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
-            "%s: group %s: job %s becomes a dead letter: " EVB_DEAD_UNREAD, group->type,
-            group->name.group, hand->id);
-    evb_group_bury(group, hold, NULL, EVB_DEAD_UNREAD, hand->times - 1, true);
+    if (hold)
+        evb_group_bury(group, hold, NULL, EVB_DEAD_UNREAD, hand->times - 1, true);
 }
 
 static void on_fetched(const struct evb_reply *reply, void *user)

@@ -2,6 +2,7 @@
 #include "features/group/group_settle.h"
 #include "base/ascii.h"
 #include "base/clock.h"
+#include "base/drop.h"
 #include "base/minmax.h"
 #include "base/plural.h"
 #include "features/group/group_dead_letter.h"
@@ -256,6 +257,22 @@ static void retry_after(struct evb_group *group, struct evb_hold *hold, int64_t 
 
 /* ---- dead letters ---- */
 
+static void log_dead_letter(const struct evb_group *group, const struct evb_hold *hold,
+                            const evbus_event *letter)
+{
+    char job[480];
+    const char *id = evbus_event_attr(letter, "dead.id");
+    snprintf(job, sizeof job, "group %.64s of %.255s (job %.128s)", group->name.group, group->type,
+             id ? id : hold->entry.id);
+    evb_drop(&hold->bus->metrics,
+             &(struct evb_drop){.cause = EVB_DROP_DEAD_LETTER,
+                                .events = 1,
+                                .counted = true,
+                                .detail = job,
+                                .group = group,
+                                .reason = evbus_event_attr(letter, "dead.reason")});
+}
+
 static void on_dead(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
 {
     struct evb_hold *hold = user;
@@ -266,6 +283,8 @@ static void on_dead(evbus_event *event, int outcome, int error, int64_t receiver
         return;
     }
     if (outcome == EVBUS_ACKED) {
+        if (!hold->to_handler) /* group_hand.c has logged a handler's failure */
+            log_dead_letter(group, hold, event);
         evb_count(&hold->bus->metrics, EVB_COUNT_group_dead, 1);
         group->dead++;
         let_go(hold);

@@ -19,8 +19,9 @@ static void expire(struct evb_group *group, struct evb_hold *hold)
              (long long)hold->timeout_ms);
     if (!evb_hold_time_out(hold, reason))
         return;
-    evb_log(&hold->bus->log, EVBUS_LOG_WARNING, "%s: group %s: attempt %d of a job failed: %s",
-            group->type, group->name.group, hold->base.attempt, reason);
+    if (!hold->final || !hold->copy) /* else the dead letter's warning has the reason */
+        evb_log(&hold->bus->log, EVBUS_LOG_WARNING, "%s: group %s: attempt %d of a job failed: %s",
+                group->type, group->name.group, hold->base.attempt, reason);
     int running = EVB_HANDLER_RUNNING;
     if (member && atomic_compare_exchange_strong(&hold->handler, &running, EVB_HANDLER_HUNG)) {
         atomic_fetch_add(&member->hung, 1);

@@ -422,6 +422,84 @@ START_TEST(log_has_the_reason_of_a_failure)
 }
 END_TEST
 
+static const struct {
+    const char *options, *reason;
+    evbus_event_fn handler; /* NULL: the job gets no result */
+    bool is_queue;
+} dead_letters[] = {
+    {"group=g retries=0", "card declined", fail_with_reason, false},
+    {"group=g retries=0", "card declined", fail_with_reason, true},
+    {"group=g", "invalid", reject, true},
+    {"group=g retries=0 timeout=20ms deliver=workers", "timed out after", hold, false},
+    {"group=g retries=0 timeout=20ms ack=explicit", "timed out after", NULL, true},
+    {"group=g bytes=1024", "bytes=1024", handle_ok, false}, /* never starts, as after crashes */
+};
+
+START_TEST(dead_letter_is_one_warning)
+{
+    const char *options = dead_letters[_i].options;
+    evbus_event_fn handler = dead_letters[_i].handler;
+    evbus_event *job = NULL;
+    char data[2003];
+    snprintf(data, sizeof data, "\"%2000s\"", "");
+    server = server_start(NULL);
+    watch(server_bus(server, NULL), "group g", dead_letters[_i].reason);
+    evbus_queue *queue = dead_letters[_i].is_queue ? evbus_queue_open(bus, NULL) : NULL;
+    evbus_sub *sub = queue ? evbus_queue_subscribe(queue, "t", options, 0)
+                           : bus_subscribe(bus, "t", options, handler, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    bus_publish(bus, "t", data);
+    if (queue)
+        ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &job, NULL), 1);
+    if (queue && handler)
+        ck_assert_int_eq(handler(sub, job, NULL), 0);
+    expect_stat(bus, "group_dead", 1, SOON);
+    atomic_store(&released, 1);
+    evbus_event_unref(job);
+    evbus_queue_free(queue);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(events, 1);
+    ck_assert_int_eq(lines, 1);
+}
+END_TEST
+
+/* ---- no false alarms ---- */
+
+static void publish_foreign(int count, int bytes)
+{
+    const char *script = "for i = 1, ARGV[1] do redis.call('PUBLISH', 'evbus:events:t.x', "
+                         "string.rep('1', ARGV[2])) end";
+    ck_assert_int_eq(server_command(server, "EVAL %s 0 %d %d", script, count, bytes), 0);
+}
+
+START_TEST(pattern_group_loses_no_foreign_messages)
+{
+    server = server_start(NULL);
+    watch(server_bus(server, "queue.size", "4", NULL), "dropped", "");
+    bus_subscribe(bus, "t.*", "group=g", handle_ok, NULL);
+    for (struct wait wait = wait_for(SOON); server_publish(server, "evbus:events:t.x", "1", 1) < 1;)
+        ck_assert(wait_more(&wait));
+    publish_foreign(200, 1);
+    expect_stat(bus, "received", 201, SOON);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(evbus_stat(bus, "dropped"), 0);
+    ck_assert_int_eq(lines, 0);
+}
+END_TEST
+
+START_TEST(oversized_events_take_few_lines)
+{
+    server = server_start(NULL);
+    watch(server_bus(server, "event.max.bytes", "1024", NULL), "may be missing", "event.max.bytes");
+    evbus_sub *sub = bus_subscribe(bus, "t.x", NULL, handle_ok, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    publish_foreign(200, 2000);
+    expect_stat(bus, "gaps", 200, SOON);
+    ck_assert_int_gt(lines, 0);
+    ck_assert_int_lt(lines, 100);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("loss");
@@ -446,5 +524,8 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, last_failure_names_the_dead_letter, 120, 3);
     suite_add_loop(suite, NULL, log_has_the_reason_of_a_failure, 120, 4);
     suite_add_loop(suite, NULL, job_warns_when_it_keeps_failing_or_has_no_retry, 120, 4);
+    suite_add_loop(suite, NULL, dead_letter_is_one_warning, 120, 6);
+    suite_add(suite, NULL, pattern_group_loses_no_foreign_messages, 120);
+    suite_add(suite, NULL, oversized_events_take_few_lines, 120);
     return suite_run(suite, argc, argv);
 }

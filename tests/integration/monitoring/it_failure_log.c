@@ -137,6 +137,44 @@ START_TEST(rejection_has_no_return_value)
 }
 END_TEST
 
+static int give_error_as_reason(evbus_sub *sub, evbus_event *event, void *user)
+{
+    ignore_an_error(sub, event, user);
+    return evbus_event_fail(event, -1, evbus_last_error());
+}
+
+START_TEST(reason_appears_once)
+{
+    subscribe("order", _i ? "group=g" : "durable=d retries=1", give_error_as_reason);
+    publish("order-7");
+    expect_line(ERROR, "after the error");
+}
+END_TEST
+
+static int require_field(evbus_sub *sub, evbus_event *event, void *user)
+{
+    int64_t discount;
+    (void)sub, (void)user;
+    return evbus_event_field_int(event, "discount", &discount);
+}
+
+static int fail_after_optional_field(evbus_sub *sub, evbus_event *event, void *user)
+{
+    require_field(sub, event, user);
+    return -1;
+}
+
+START_TEST(absent_field_is_blamed_only_if_its_error_is_returned)
+{
+    subscribe("order", NULL, _i ? require_field : fail_after_optional_field);
+    publish("order-7");
+    if (_i)
+        expect_line("no field discount", HINT);
+    else
+        expect_line("which returned -1", "discount");
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("failure log");
@@ -147,6 +185,8 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, error_of_the_call_is_shown, 0, KINDS);
     tcase_add_test(tests, error_of_another_subscriber_is_not_shown);
     tcase_add_loop_test(tests, rejection_has_no_return_value, 0, 2);
+    tcase_add_loop_test(tests, reason_appears_once, 0, 2);
+    tcase_add_loop_test(tests, absent_field_is_blamed_only_if_its_error_is_returned, 0, 2);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }
