@@ -29,7 +29,8 @@ groups:
         annotations:
           summary: >-
             {{ $labels.bus }} ({{ $labels.instance }}) is degraded: Redis is full or refuses its
-            commands, its outbox file cannot be written, or a subscription has stalled. Its /health
+            commands, too few replicas confirm its events, its outbox file cannot be written,
+            or a subscription has stalled. Its /health
             and "evbus services" give the reason. See "Redis rejects writes", "Channel permission denied",
             "A handler keeps failing" if a retry holds it up, or "A group's stream grows" if jobs hang.
 
