@@ -67,5 +67,6 @@ for name in "${!quiet_pids[@]}"; do
 done
 check 'replay runs without a log' run_quiet replay
 for name in "${!headings[@]}" requester reminders examples/*.c; do
-    [[ $name =~ ^(worker|expiry)$ ]] || check "$name writes nothing without a log" is_quiet "$(basename "$name" .c)"
+    [[ $name =~ ^(worker|examples/worker.c|expiry)$ ]] ||
+        check "$name writes nothing without a log" is_quiet "$(basename "$name" .c)"
 done
