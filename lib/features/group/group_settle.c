@@ -494,8 +494,27 @@ void evb_member_give_back(struct evb_member *member, int64_t keep)
     evb_hold_withdraw(member->sub);
 }
 
+/* Closing has its own warnings about jobs from a queue. */
+static void warn_of_running_jobs(const struct evb_group *group, const char *why)
+{
+    struct evbus *bus = group->all->bus;
+    long long count = 0;
+    EVB_LIST_EACH(&group->hand, node) {
+        const struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        count += hold->to_handler && evb_hold_has_begun(hold) &&
+                 evb_hold_outcome(hold) == EVB_ANSWER_NONE;
+    }
+    if (count && !bus->simulation.is_clearing)
+        evb_log(&bus->log, EVB_LOG_GAP,
+                "%s: group %s: %lld running %s will be redelivered, because %s: unsubscribe and "
+                "finish the jobs, and then close",
+                group->type, group->name.group, count, evb_plural(count, "job", "jobs"), why);
+}
+
 void evb_group_give_back(struct evb_group *group, bool begun)
 {
+    if (begun)
+        warn_of_running_jobs(group, "evbus_close() does not wait for EVBUS_LATER");
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
         if (evb_hold_take_back(hold, begun) || (begun && hold->awaits))
@@ -555,6 +574,9 @@ void evb_group_drop_all(struct evb_group *group)
                 "%s: group %s: %lld %s will be redelivered, because the acknowledgement "
                 "did not reach Redis",
                 group->type, group->name.group, unheard, evb_plural(unheard, "event", "events"));
+    warn_of_running_jobs(group, atomic_load(&group->all->bus->exiting)
+                                    ? "the process is exiting"
+                                    : "evbus_free() has ended the bus");
     drop_list(&group->hand);
     drop_list(&group->acks);
     drop_list(&group->backs);

@@ -292,6 +292,55 @@ static int run_flapping(unsigned seed)
     return !is_good;
 }
 
+static _Atomic(evbus_event *) started;
+
+static bool has_started(void *unused)
+{
+    (void)unused;
+    return atomic_load(&started) != NULL;
+}
+
+/* Keeps a group's job. Any other event lasts until its subscription ends. */
+static int never_finish(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)user;
+    atomic_store(&started, evbus_event_ref(event));
+    if (sub->source == EVB_SOURCE_GROUP)
+        return EVBUS_LATER;
+    while (atomic_load(&sub->state) == EVB_SUB_LIVE)
+        nap_us(5000);
+    return 0;
+}
+
+static const struct shutdown {
+    const char *options;
+    int events;
+    int timeout_ms;   /* 0: it does not close */
+    const char *text; /* NULL: no output */
+} shutdowns[] = {
+    {"deliver=workers", 2, 50, "1 event was dropped from the backlog"},
+    {"deliver=workers", 2, 0, NULL},
+    {"group=g", 1, PATIENCE_MS, "1 running job will be redelivered, because evbus_close()"},
+    {"group=g", 1, 0, "1 running job will be redelivered, because evbus_free()"},
+};
+
+static int run_shutdown(const struct shutdown *row)
+{
+    evbus *bus = evbus_open_env(NULL, NULL);
+    evbus_sub *sub = evbus_subscribe(bus, "job", row->options, never_finish, NULL);
+    bool is_good = evbus_sub_wait(sub, PATIENCE_MS) == 0;
+    for (int i = 0; i < row->events; i++)
+        evbus_publish(bus, "job", NULL);
+    is_good =
+        is_good && evbus_flush(bus, PATIENCE_MS) == 0 && until(has_started, NULL, PATIENCE_MS);
+    if (row->timeout_ms)
+        evbus_close(bus, row->timeout_ms);
+    evbus_unsubscribe(sub);
+    evbus_free(bus);
+    evbus_event_unref(started);
+    return !is_good;
+}
+
 /* ---- the tests ---- */
 
 static struct server *start_server(void)
@@ -424,8 +473,27 @@ START_TEST(last_line_about_the_connection_is_true)
 }
 END_TEST
 
+START_TEST(shutdown_that_was_cut_short_says_so)
+{
+    const char *text = shutdowns[_i].text;
+    struct server *server = server_start(NULL);
+    char number[12];
+    snprintf(number, sizeof number, "%d", _i);
+    setenv("EVBUS_REDIS_URL", server->url, 1);
+    program_set_patience();
+    struct program *program = program_start(NULL, (char *[]){self, "shutdown", number, NULL});
+    ck_assert_int_eq(program_end(program), 0);
+    ck_assert_msg(text ? count_text(program->err, text) == 1 : !program->err[0], "it wrote: %s",
+                  program->err);
+    program_free(program);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
+    if (argc == 3 && strcmp(argv[1], "shutdown") == 0)
+        return run_shutdown(&shutdowns[atoi(argv[2])]);
     if (argc == 3 && strcmp(argv[1], "losses") == 0)
         return run_losses((unsigned)strtoul(argv[2], NULL, 10));
     if (argc == 3 && strcmp(argv[1], "flapping") == 0)
@@ -449,5 +517,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "lasting", lasting_fault_takes_few_lines, 90, 3);
     suite_add(suite, "budgets", lesser_warnings_hide_no_loss_or_error, 90);
     suite_add(suite, "connection", last_line_about_the_connection_is_true, 90);
+    suite_add_loop(suite, "shutdown", shutdown_that_was_cut_short_says_so, 90,
+                   EVB_COUNT(shutdowns));
     return suite_run(suite, argc, argv);
 }
