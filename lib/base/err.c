@@ -9,6 +9,10 @@
 #include <string.h>
 
 static _Thread_local struct evb_failure last;
+static _Thread_local struct {
+    const void *call; /* NULL: there is none */
+    char text[sizeof last.text];
+} given_reason;
 
 static const struct {
     int code;
@@ -35,6 +39,13 @@ static const struct {
     {EVBUS_ESYS, "io", "system call failed"},
 };
 
+static void mark_new(void)
+{
+    if (!last.is_new)
+        given_reason.call = NULL;
+    last.is_new = true;
+}
+
 __attribute__((format(printf, 2, 0))) static void set_last(int code, const char *format,
                                                            va_list args)
 {
@@ -42,7 +53,7 @@ __attribute__((format(printf, 2, 0))) static void set_last(int code, const char 
     evb_secret_mask_message(last.text);
     last.code = code;
     last.missing = 0;
-    last.is_new = true;
+    mark_new();
     evb_fail_by_obstacle(EVBUS_OBSTACLE_NONE, 0);
 }
 
@@ -103,13 +114,25 @@ int evb_fail_null(int missing, const char *format, ...)
     else
         set_last(EVBUS_EINVAL, format, args);
     va_end(args);
-    last.is_new = true;
+    mark_new();
     return EVBUS_EINVAL;
 }
 
 bool *evb_failure_flag(void)
 {
     return &last.is_new;
+}
+
+void evb_failure_set_reason(const void *call, const char *reason)
+{
+    mark_new();
+    given_reason.call = call;
+    snprintf(given_reason.text, sizeof given_reason.text, "%s", reason);
+}
+
+const char *evb_failure_reason(const void *call)
+{
+    return last.is_new && given_reason.call == call ? given_reason.text : NULL;
 }
 
 struct evb_failure evb_failure_keep(void)
@@ -154,7 +177,8 @@ int evbus_set_error(int code, const char *message)
         return evb_fail(EVBUS_EINVAL, "evbus_set_error: needs a negative code and a message");
     struct evb_failure failure = {.code = code}; /* a copy: `message` may point into `last` */
     snprintf(failure.text, sizeof failure.text, "%s", message);
+    failure.is_new = last.is_new;
     last = failure;
-    last.is_new = true;
+    mark_new();
     return code;
 }

@@ -23,8 +23,9 @@ enum {
     EVB_NO_SUB = 4,
     EVB_NO_EVENT = 8,
     EVB_NO_LIST = 16,
-    EVB_NO_HANDLE = 31, /* none of these */
-    EVB_NO_FIELD = 32   /* of an event's data */
+    EVB_NO_HANDLE = 31,  /* none of these */
+    EVB_NO_FIELD = 32,   /* of an event's data */
+    EVB_NO_DELIVERY = 64 /* that evbus_event_fail() could settle */
 };
 /* NULL, for whoever has just failed to make one. */
 void *evb_none(int missing);
@@ -43,6 +44,10 @@ struct evb_failure {
 };
 /* The thread's flag that each failure sets. It is cleared before each handler call. */
 bool *evb_failure_flag(void);
+/* Keeps a copy of the reason that the handler call `call` gives for its failure, and sets that
+ * flag. The reason lasts until the flag is cleared. `call` is only compared. */
+void evb_failure_set_reason(const void *call, const char *reason);
+const char *evb_failure_reason(const void *call); /* NULL: it has given none */
 /* For a call that cannot fail, and whose parts can: the thread's last failure, to be put back. */
 struct evb_failure evb_failure_keep(void);
 void evb_failure_restore(const struct evb_failure *kept);

@@ -268,7 +268,7 @@ static bool is_error_relevant(const struct evb_drop *drop, int returned)
 {
     struct evb_failure error = evb_failure_keep();
     const char *reason = drop->reason ? drop->reason : drop->detail;
-    if (!error.is_new || (reason && strstr(reason, error.text)))
+    if (!error.is_new || error.missing & EVB_NO_DELIVERY || (reason && strstr(reason, error.text)))
         return false;
     return !(error.missing & EVB_NO_FIELD) || returned == error.code;
 }
@@ -282,7 +282,8 @@ static void append_cause(char detail[DETAIL_TEXT], const struct evb_drop *drop)
     if (is_in_call && call->returned != 0)
         snprintf(detail + length, DETAIL_TEXT - length, ", which returned %d%s", call->returned,
                  call->returned > 0 ? POSITIVE_HINT : "");
-    append_quoted(detail, "with the reason", drop->reason);
+    append_quoted(detail, "with the reason",
+                  is_in_call && !drop->reason ? evb_failure_reason(call) : drop->reason);
     if (is_in_call && is_error_relevant(drop, call->returned))
         append_quoted(detail, "after the error", evbus_last_error());
 }

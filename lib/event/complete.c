@@ -1,6 +1,7 @@
 /* complete.c - the entry points that complete a delivered event. Any thread. */
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/thread.h"
 #include "event/event.h"
 #include <evbus.h>
 
@@ -73,8 +74,15 @@ int evbus_event_nack(evbus_event *event, int delay_ms)
 
 int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason)
 {
-    return complete(event, (struct evb_result){EVB_ANSWER_FAILED, delay_ms, reason, false},
-                    __func__);
+    /* Only the handler's return value can fail such an event, and the log then has the reason. */
+    bool is_for_log = event && !event->delivery && evb_thread_known && evb_thread_known->handling;
+    if (is_for_log && reason) /* first, because it may be the last error */
+        evb_failure_set_reason(evb_thread_known->handling, reason);
+    int rc =
+        complete(event, (struct evb_result){EVB_ANSWER_FAILED, delay_ms, reason, false}, __func__);
+    if (is_for_log)
+        evb_none(EVB_NO_DELIVERY);
+    return rc;
 }
 
 int evbus_event_reject(evbus_event *event, const char *reason)

@@ -145,9 +145,39 @@ static int give_error_as_reason(evbus_sub *sub, evbus_event *event, void *user)
 
 START_TEST(reason_appears_once)
 {
-    subscribe("order", _i ? "group=g" : "durable=d retries=1", give_error_as_reason);
+    subscribe("order", kinds[_i], give_error_as_reason);
     publish("order-7");
     expect_line(ERROR, "after the error");
+}
+END_TEST
+
+static int give_reason_and_succeed(evbus_sub *sub, evbus_event *event, void *user)
+{
+    (void)sub, (void)user;
+    ck_assert_int_eq(evbus_event_fail(event, -1, "out of paper"), EVBUS_EINVAL);
+    return 0;
+}
+
+static int give_reason_before_an_error(evbus_sub *sub, evbus_event *event, void *user)
+{
+    give_reason_and_succeed(sub, event, user);
+    return fail_after_an_error(sub, event, user);
+}
+
+START_TEST(reason_outlives_a_later_error)
+{
+    subscribe("order", NULL, give_reason_before_an_error);
+    publish("order-7");
+    expect_line("with the reason \"out of paper\"", "evbus_event_fail");
+}
+END_TEST
+
+START_TEST(reason_of_a_successful_call_is_not_shown)
+{
+    subscribe("order", "deliver=inline", give_reason_and_succeed);
+    subscribe("order", "deliver=inline", _i ? fail_after_an_error : return_two);
+    publish("order-7");
+    expect_line("which returned", "paper");
 }
 END_TEST
 
@@ -185,7 +215,9 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, error_of_the_call_is_shown, 0, KINDS);
     tcase_add_test(tests, error_of_another_subscriber_is_not_shown);
     tcase_add_loop_test(tests, rejection_has_no_return_value, 0, 2);
-    tcase_add_loop_test(tests, reason_appears_once, 0, 2);
+    tcase_add_loop_test(tests, reason_appears_once, 0, KINDS);
+    tcase_add_test(tests, reason_outlives_a_later_error);
+    tcase_add_loop_test(tests, reason_of_a_successful_call_is_not_shown, 0, 2);
     tcase_add_loop_test(tests, absent_field_is_blamed_only_if_its_error_is_returned, 0, 2);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
