@@ -236,7 +236,7 @@ static int64_t free_slots(struct evb_group *group, int64_t batch)
     if (group->all->link.state == EVB_BLOCKING_READING && group->read.asked > 0)
         room -= group->read.asked - group->read.received;
     room = evb_min(room, suspect_room(group));
-    return room < 1 ? 1 : room < batch ? room : batch;
+    return room < 1 ? 1 : evb_min(room, batch);
 }
 
 static bool call_takeover(struct evb_group *group, const char *from, const char *leaver,

@@ -3,6 +3,7 @@
 #include "base/ascii.h"
 #include "base/clock.h"
 #include "base/drop.h"
+#include "base/err_assert.h"
 #include "base/minmax.h"
 #include "base/plural.h"
 #include "features/group/group_dead_letter.h"
@@ -44,6 +45,7 @@ static void free_slot(struct evb_hold *hold)
 {
     if (!hold->member)
         return;
+    EVB_ASSERT(hold->member->in_hand > 0);
     hold->member->in_hand--;
     hold->member->finished++;
     hold->member->full = false;
@@ -59,6 +61,7 @@ static void leave_member(struct evb_hold *hold)
         return;
     evb_input_cancel(hold->input);
     hold->awaits = false;
+    EVB_ASSERT(hold->group->awaiting > 0);
     hold->group->awaiting--;
 }
 
