@@ -51,11 +51,11 @@ static void note_missing_replicas(struct evb_redis *redis, const struct evb_repl
     if (reply->kind == EVB_REPLY_ERROR)
         evb_redis_note_refusal(redis, reply->text, "wait");
     if (!redis->replicas_missing && evb_reply_fits(reply, ":"))
-        evb_log(redis->log, EVBUS_LOG_WARNING,
+        evb_log(redis->log, EVB_LOG_STATE,
                 "redis: %lld of publish.replicas=%d replicas keep up: events wait for the others",
                 reply->integer, redis->outbox.replicas);
     else if (!redis->replicas_missing)
-        evb_log(redis->log, EVBUS_LOG_WARNING,
+        evb_log(redis->log, EVB_LOG_STATE,
                 "redis: publish.replicas: events wait, because WAIT is refused: %s (%s)",
                 reply->text, EVB_REMEDY(reply->text, "wait"));
 }
@@ -71,7 +71,7 @@ static void on_replicas(const struct evb_reply *reply, void *user)
     if (!enough)
         note_missing_replicas(redis, reply);
     else if (redis->replicas_missing)
-        evb_log(redis->log, EVBUS_LOG_WARNING, "redis: publish.replicas is met again");
+        evb_log(redis->log, EVB_LOG_STATE, "redis: publish.replicas is met again");
     for (size_t i = 0, count = evb_redis_sharers(redis, shards); i < count; i++) {
         shards[i]->replicas_missing = !enough;
         if (!enough && evb_reply_fits(reply, ":"))

@@ -182,7 +182,7 @@ static void give_up(struct evb_sentinel *sentinel)
     }
     evb_timer_set(&sentinel->timer, error == EVBUS_EAUTH ? EVB_LOGIN_PAUSE_MS : ASK_MS);
     if (!sentinel->silent)
-        evb_log(sentinel->all.client.log, EVBUS_LOG_WARNING,
+        evb_log(sentinel->all.client.log, EVB_LOG_STATE,
                 "redis: no Sentinel is connected, so a failover would go unannounced: %s", why);
     sentinel->silent = true;
 }
@@ -334,7 +334,7 @@ static void on_hinted(struct evb_sentry *sentry, void *user)
 static void watch(struct evb_sentinel *sentinel, struct evb_sentry *sentry, bool shaky)
 {
     if (sentinel->silent)
-        evb_log(sentinel->all.client.log, EVBUS_LOG_WARNING, "redis: a sentinel answers again");
+        evb_log(sentinel->all.client.log, EVB_LOG_STATE, "redis: a sentinel answers again");
     sentinel->searching = sentinel->silent = false;
     if (sentinel->watched != sentry)
         sentinel->refresh_ms = 0;
