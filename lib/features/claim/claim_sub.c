@@ -439,14 +439,21 @@ static void settle_due(struct evb_claim_sub *claims, enum evb_settle_list list, 
     }
 }
 
+/* After a third of the lease. Each renewal visits all claims, so the time is rounded down. */
+static int64_t renewal_due_ms(const struct evb_claim *claim)
+{
+    enum { STEPS_PER_LEASE = 30 };
+    int64_t lease_ms = claim->claims->lease_ms, at_ms = claim->lease.until_ms - lease_ms * 2 / 3;
+    return at_ms - at_ms % (lease_ms / STEPS_PER_LEASE);
+}
+
 /* And what began without a claim is claimed now, before it is published and others ask. */
 static void renew_all(struct evb_claim_sub *claims, int64_t now_ms, int64_t *next_ms)
 {
     EVB_LIST_EACH(&claims->in_hand, node) {
         struct evb_claim *claim = evb_container(node, struct evb_claim, node);
         enum evb_claim_state state = evb_claim_state_of(claim);
-        int64_t at_ms =
-            claim->unclaimed ? claim->due_ms : claim->lease.until_ms - claims->lease_ms * 2 / 3;
+        int64_t at_ms = claim->unclaimed ? claim->due_ms : renewal_due_ms(claim);
         if (state == EVB_CLAIM_ASKED || state == EVB_CLAIM_ENDED ||
             (claim->unclaimed && claim->asked))
             continue;
