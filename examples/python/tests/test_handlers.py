@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+import queue
 import signal
 import subprocess
 import threading
@@ -41,6 +42,37 @@ class Threads(WithRedis):
             bus.subscribe("a", handle)
             bus.publish("a")
         self.assertEqual(statuses, [-signal.SIGTERM])
+
+    def test_single_events_of_the_only_subscription_use_one_thread(self) -> None:
+        threads: queue.Queue[threading.Thread] = queue.Queue()
+        before = set(threading.enumerate())
+        with evbus.Bus("", workers=4) as bus:
+            bus.subscribe("a", lambda event: threads.put(threading.current_thread()))
+            workers = [one for one in set(threading.enumerate()) - before if one.name == "evbus-worker"]
+            used = []
+            for _ in range(20):
+                bus.publish("a")
+                used.append(threads.get(timeout=30))
+                until(lambda: not any(handler.is_busy() for handler in bus.handle.handlers))
+        self.assertGreaterEqual(max(map(used.count, workers)), 17)  # each spare handles at most one
+        until(lambda: not any(one.is_alive() for one in workers))
+
+    def test_a_second_subscription_runs_while_the_first_is_blocked(self) -> None:
+        calls, second = threading.Semaphore(0), threading.Event()
+
+        def handle(event: evbus.Event) -> None:
+            calls.release()
+            if event.data == 19:
+                second.wait(60)
+
+        with evbus.Bus("", workers=2) as bus:
+            bus.subscribe("a", handle)
+            for number in range(20):
+                bus.publish("a", number)
+                self.assertTrue(calls.acquire(timeout=30))
+            bus.subscribe("b", lambda event: second.set())
+            bus.publish("b")
+            self.assertTrue(second.wait(30))
 
     def test_the_setting_workers_limits_all_subscriptions(self) -> None:
         threads = []
