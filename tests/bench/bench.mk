@@ -13,8 +13,8 @@ $(B)/tests/bench/%.o: tests/bench/%.c $(COMPILE_SETTINGS) $(call setting_files,L
 $(B)/tests/bench/peer_gsignal.o: BENCH_PEER_CFLAGS = $(shell $(PKG_CONFIG) --cflags gobject-2.0)
 $(B)/tests/bench/traffic_nats.o $(B)/tests/bench/latency_nats.o: BENCH_PEER_CFLAGS = $(shell $(PKG_CONFIG) --cflags libnats)
 
-# It looks inside the library.
-$(B)/tests/bench/count.o: BENCH_PEER_CFLAGS = -iquote lib
+# They look inside the library.
+$(B)/tests/bench/count.o $(B)/tests/bench/timers.o: BENCH_PEER_CFLAGS = -iquote lib
 
 bench_objects = $(patsubst %,$(B)/tests/bench/%.o,$(1))
 $(B)/bench/%: $(call bench_objects,probe)
@@ -27,6 +27,7 @@ $(B)/bench/wire: $(call bench_objects,wire wire_cluster masters resp) $(OBJ)
 $(B)/bench/feeder: $(call bench_objects,feeder) $(OBJ)
 $(B)/bench/count: $(call bench_objects,count) $(B)/libevbus.a
 $(B)/bench/commands: $(call bench_objects,commands) $(B)/libevbus.a
+$(B)/bench/timers: $(call bench_objects,timers) $(B)/libevbus.a
 $(B)/bench/peer_raw: $(call bench_objects,peer_raw resp)
 $(B)/bench/peer_hiredis: $(call bench_objects,peer_hiredis resp)
 $(B)/bench/peer_gsignal: $(call bench_objects,peer_gsignal)
@@ -39,7 +40,7 @@ $(B)/bench/latency_nats: $(call bench_objects,latency_nats latency)
 $(B)/bench/stored: $(call bench_objects,stored resp) $(OBJ)
 
 $(B)/bench/bench: BENCH_LIBS = -lm
-$(addprefix $(B)/bench/,local wire count commands feeder traffic_evbus latency_evbus stored): BENCH_LIBS = $(PKG_LIBS)
+$(addprefix $(B)/bench/,local wire count commands timers feeder traffic_evbus latency_evbus stored): BENCH_LIBS = $(PKG_LIBS)
 $(addprefix $(B)/bench/,peer_hiredis traffic_redis latency_hiredis): BENCH_LIBS = $(shell $(PKG_CONFIG) --libs hiredis libevent)
 $(B)/bench/peer_gsignal: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs gobject-2.0)
 $(B)/bench/traffic_nats $(B)/bench/latency_nats: BENCH_LIBS = $(shell $(PKG_CONFIG) --libs libnats)
@@ -58,10 +59,12 @@ bench-programs: $(addprefix $(B)/bench/,$(BENCH) \
 
 # Instructions, Redis's commands and the library's size against tests/bench/counts.txt, or COUNTS=FILE. After a change
 # that is meant to cost something, bench-baseline writes that file anew: commit it with the change.
+# timers.sh compares two sizes, and needs no baseline.
 bench-check bench-baseline: | $(B)/deps.ok
 	@for need in valgrind redis-server; do command -v $$need >/dev/null || { \
 	echo "$@ needs $$need: run \"make deps-all\"." >&2; exit 1; }; done
-	+@$(MAKE) -s --no-print-directory $(B)/bench/count $(B)/bench/commands $(B)/$(SO_LINK)
+	+@$(MAKE) -s --no-print-directory $(B)/bench/count $(B)/bench/commands $(B)/bench/timers $(B)/$(SO_LINK)
 	@B=$(B) CC="$(CC)" CFLAGS="$(strip $(CFLAGS) $(TUNING))" tests/bench/counts.sh $(if $(filter bench-baseline,$@),--renew)
+	@B=$(B) tests/bench/timers.sh pattern-jobs=1000 takeovers=150
 
 .PHONY: bench bench-programs bench-check bench-baseline
