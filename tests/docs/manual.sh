@@ -252,7 +252,7 @@ compare() { # compare WANTED GOT
 
 run() { # run FOLDER WANTED [VARIABLE=VALUE]...
     local status=0 allowed='^[0-9T:.-]+Z warning ' # a program may turn its log on
-    [[ ! $1 =~ /evbus_(sub_stat|test)\.3/ ]] || allowed+='|^libevbus: ' # these show a failure
+    [[ ! $1 =~ /evbus_(dead_retry|sub_stat|test)\.3/ ]] || allowed+='|^libevbus: ' # these show a failure
     env -i PATH="$PATH" TMPDIR="$tmp" ${ASAN_OPTIONS+ASAN_OPTIONS="$ASAN_OPTIONS"} \
         ${TSAN_OPTIONS+TSAN_OPTIONS="$TSAN_OPTIONS"} "${@:3}" \
         timeout --kill-after=5 "$limit" "$1/program" >"$1/out" 2>"$1/err" </dev/null || status=$?
