@@ -363,7 +363,13 @@ static int unknown_fail(const char *what, const struct evb_option *table, const 
         if (used < sizeof known)
             used += (size_t)snprintf(known + used, sizeof known - used, " %s", names[count]);
     }
-    if (strcmp(shown, "workers") == 0) /* the only setting that has no dot */
+    bool is_setting = strcmp(shown, "workers") == 0; /* the only one that has no dot */
+    if (is_setting && strstr(known, " concurrency"))
+        return evb_fail(EVBUS_EINVAL,
+                        "%s \"workers\" is unknown; it is a setting of the bus; to handle events "
+                        "in parallel here, use the option concurrency",
+                        what);
+    if (is_setting)
         return evb_fail(EVBUS_EINVAL,
                         "%s \"workers\" is unknown; it is a setting of the bus, the number of "
                         "threads for deliver=workers; known options are%s",

@@ -271,6 +271,21 @@ START_TEST(parse_is_atomic)
 }
 END_TEST
 
+/* Queues have no option deliver, and Node.js has only queues. */
+START_TEST(workers_on_a_queue_suggests_concurrency)
+{
+    int64_t concurrency = 1;
+    const struct evb_option table[] = {
+        {"concurrency", EVB_VALUE_INT, NULL, 1, 1000, &concurrency},
+        {NULL, EVB_VALUE_TEXT, NULL, 0, 0, NULL},
+    };
+
+    ck_assert_int_eq(evb_option_parse("test option", "workers=4", table), EVBUS_EINVAL);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "use the option concurrency"));
+    ck_assert_ptr_null(strstr(evbus_last_error(), "deliver"));
+}
+END_TEST
+
 START_TEST(parse_hostile)
 {
     struct outs o = {0};
@@ -399,6 +414,7 @@ int main(void)
     tcase_add_test(tests, parse_all);
     tcase_add_test(tests, parse_keeps_what_is_not_named);
     tcase_add_loop_test(tests, parse_is_atomic, 0, (int)EVB_COUNT(bad));
+    tcase_add_test(tests, workers_on_a_queue_suggests_concurrency);
     tcase_add_test(tests, parse_hostile);
     tcase_add_test(tests, parse_without_memory);
     tcase_add_test(tests, nearest);
