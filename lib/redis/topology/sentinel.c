@@ -419,12 +419,26 @@ static void adopt(struct evb_sentinel *sentinel, const struct evb_master *master
         hand_out(sentinel, moved);
 }
 
+static bool is_same_master(const struct evb_master *a, const struct evb_master *b)
+{
+    return a->port == b->port && !strcmp(a->host, b->host);
+}
+
+static bool ear_is_on_another_sentinel(const struct evb_sentinel *sentinel)
+{
+    if (!sentinel->watched)
+        return false;
+    const struct evb_address *watched = &sentinel->watched->dialer.conn.link.address;
+    const struct evb_address *ear = &sentinel->ear.dialer.conn.link.address;
+    return ear->port != watched->port || strcmp(ear->host, watched->host) != 0;
+}
+
 static void on_named(struct evb_sentry *sentry, const struct evb_master *master, void *user)
 {
     struct evb_sentinel *sentinel = user;
     const struct evb_master *last = &sentinel->master;
     bool ear = sentry == &sentinel->ear;
-    bool same = last->port == master->port && !strcmp(last->host, master->host);
+    bool same = is_same_master(last, master);
     char host[EVB_HOST_ROOM + 10], why[2 * EVB_HOST_ROOM];
     const struct evb_host *asked = &sentry->dialer.endpoint.host;
     evb_host_show(asked->name, asked->port, host, sizeof host);
@@ -447,11 +461,15 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
         snprintf(why, sizeof why, "it is behind the others and still names %s:%d", master->host,
                  master->port);
         sentry->behind = true;
-        if (master->epoch == last->epoch)
+        if (master->epoch == last->epoch) {
+            sentinel->rival_repeated = is_same_master(&sentinel->rival, master);
             sentinel->rival = *master;
+        }
         reject(sentinel, sentry, why);
         return;
     }
+    if (ear && same && ear_is_on_another_sentinel(sentinel))
+        sentinel->confirmed = true;
     if (ear)
         evb_sentry_listen(sentry);
     else
@@ -504,15 +522,20 @@ void evb_sentinel_doubt(struct evb_sentinel *sentinel)
     sentinel->watched = NULL;
 }
 
+/* The master may only be restarting, and a bus would never return from a former master. So the
+ * rival must be named twice: by two Sentinels, or by one after all others have had their turn. */
 void evb_sentinel_try_rival(struct evb_sentinel *sentinel)
 {
-    if (!sentinel->rival.port || sentinel->rival.epoch != sentinel->master.epoch) {
+    if (sentinel->confirmed)
+        return;
+    if (!sentinel->rival_repeated || sentinel->rival.epoch != sentinel->master.epoch) {
         if (sentinel->ear.state == EVB_SENTRY_LISTENING)
             evb_sentry_close(&sentinel->ear); /* the next poll asks another Sentinel */
         return;
     }
     sentinel->master = sentinel->rival;
     sentinel->rival.port = 0;
+    sentinel->rival_repeated = false;
     sentinel->fresh = true;
     evb_timer_within(&sentinel->timer, 0); /* to watch a Sentinel that agrees */
 }

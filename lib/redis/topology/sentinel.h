@@ -47,6 +47,8 @@ struct evb_sentinel {
     struct evb_sentry *watched;    /* NULL: none has answered */
     struct evb_master master;      /* named last; port 0: none yet */
     struct evb_master rival;       /* named by another Sentinel for the same epoch; port 0: none */
+    bool rival_repeated;           /* `rival` was named twice */
+    bool confirmed;                /* two Sentinels have named the same master */
     bool on;                       /* from a find to the next stop */
     bool searching, wanted;        /* an answer is needed; found() is to be called */
     bool fresh;                    /* evb_sentinel_find() has not returned the new `master` yet */
@@ -76,7 +78,7 @@ void evb_sentinel_stop_finding(struct evb_sentinel *sentinel); /* found() is not
 /* The named server denies being a master, so another Sentinel must be asked. */
 void evb_sentinel_doubt(struct evb_sentinel *sentinel);
 /* A bus that was never connected has failed to connect: the next find returns a master that another
- * Sentinel has named for the same epoch, if there is one. */
+ * Sentinel has named for the same epoch, unless two Sentinels have confirmed the current one. */
 void evb_sentinel_try_rival(struct evb_sentinel *sentinel);
 void evb_sentinel_look(struct evb_sentinel *sentinel); /* polls early: a failover is suspected */
 void evb_sentinel_stop(struct evb_sentinel *sentinel); /* disconnects until the next find */

@@ -152,7 +152,7 @@ static evbus *open_with_sentinels(const struct server *first, const struct serve
 {
     char hosts[40];
     snprintf(hosts, sizeof hosts, "127.0.0.1:%d,127.0.0.1:%d", first->port, second->port);
-    return bus_with("sentinel.hosts", hosts, "reconnect.max.retries", "3", NULL);
+    return bus_with("sentinel.hosts", hosts, "reconnect.backoff.max", "200ms", NULL);
 }
 
 START_TEST(new_bus_leaves_an_unreachable_master_of_the_same_epoch)
@@ -165,6 +165,34 @@ START_TEST(new_bus_leaves_an_unreachable_master_of_the_same_epoch)
     bus_end(bus);
     server_free(outdated);
     server_free(current);
+    server_free(master);
+}
+END_TEST
+
+/* The outdated Sentinel is listed second or third. */
+START_TEST(new_bus_waits_for_a_master_that_two_sentinels_name)
+{
+    struct server *master = server_start_tcp(NULL), *former = server_start_tcp(NULL);
+    struct server *sentinels[3];
+    char hosts[60];
+    server_kill(master);
+    for (int i = 0; i < 3; i++)
+        sentinels[i] = start_sentinel((i == _i + 1 ? former : master)->port, server_free_port());
+    snprintf(hosts, sizeof hosts, "127.0.0.1:%d,127.0.0.1:%d,127.0.0.1:%d", sentinels[0]->port,
+             sentinels[1]->port, sentinels[2]->port);
+    evbus *bus = bus_with("sentinel.hosts", hosts, "reconnect.backoff.max", "200ms", NULL);
+    bus_publish(bus, "event", "1");
+    for (struct wait w = wait_for(SOON); evbus_stat(bus, "connect_errors") < 10;) {
+        ck_assert_int_eq(server_command(former, "DBSIZE"), 0);
+        ck_assert(wait_more(&w));
+    }
+    server_run(master);
+    ck_assert_msg(evbus_flush(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    ck_assert_int_eq(server_command(master, "XLEN evbus:history:{0}"), 1);
+    bus_end(bus);
+    for (int i = 0; i < 3; i++)
+        server_free(sentinels[i]);
+    server_free(former);
     server_free(master);
 }
 END_TEST
@@ -250,6 +278,8 @@ int main(int argc, char **argv)
     suite_add(suite, "unstored", bus_without_stored_events_tries_no_write, 120);
     suite_add_realtime(suite, "unreachable", new_bus_leaves_an_unreachable_master_of_the_same_epoch,
                        120);
+    suite_realtime(suite_add_loop(suite, "restart",
+                                  new_bus_waits_for_a_master_that_two_sentinels_name, 120, 2));
     suite_realtime(
         suite_add_loop(suite, "short", short_program_publishes_without_a_second_sentinel, 120, 3));
     suite_add_loop(suite, "clusterdown", bus_stays_after_clusterdown_until_another_master_is_named,

@@ -502,9 +502,10 @@ START_TEST(second_opinion_is_awaited_briefly)
 }
 END_TEST
 
-/* Only the third Sentinel disagrees, with an earlier epoch (0) or the same one (1). */
+/* The other Sentinels disagree, with an earlier epoch (0) or the same one (1). */
 START_TEST(unreachable_master_yields_to_one_of_the_same_epoch)
 {
+    names(1, "10.0.0.2", _i, "master");
     names(2, "10.0.0.2", _i, "master");
     begin();
     for (int attempt = 0; attempt < 2; attempt++) {
