@@ -211,7 +211,7 @@ START_TEST(freeing_sends_the_last_results)
     evbus_sub *witness = is_group ? bus_subscribe(bus, "other", NULL, handle_count, &jobs) : NULL;
     evbus_sub *sub = time_out(keepers[_i / 2], 2, witness);
     if (_i % 2 && witness)
-        bus_unsubscribe(witness);
+        evb_sub_end(witness); /* keeps the handle, which the handler reads */
     if (_i % 2)
         bus_unsubscribe(sub);
     free_bus();
