@@ -249,7 +249,8 @@ static void say_refusal(struct doctor *doctor, const struct doctor_login *login,
         doctor_say(
             doctor, "login", refusals[i].state,
             "not authenticated as %s: %s\nThe URL from %s replaces any user of the settings "
-            "file: put the right login in that URL, or use redis.host and redis.port instead%s",
+            "file: put the right login in that URL, or use redis.host and redis.port instead%s; "
+            "'ACL LIST' shows an administrator all users",
             user, refusals[i].fault, doctor->user_override,
             file[0] ? ". The password is from redis.password.file" : "");
     else if (!sentinel && file[0] && is_wrong)
