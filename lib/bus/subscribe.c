@@ -336,6 +336,14 @@ int evbus_sub_partition(const evbus_sub *sub, const char *type)
     return evb_partition_of(bus->partition, type, strlen(type))->number;
 }
 
+/* A handler that has outlasted closing may block the loop, with received events behind it. They are
+ * reported only if they still find the subscription, which the end of closing then removes. */
+static bool stays_registered(const struct evbus *bus, const evbus_sub *sub)
+{
+    return atomic_load(&bus->is_outlasted) && sub->source == EVB_SOURCE_BUS && !sub->queue &&
+           !sub->hold;
+}
+
 int evbus_unsubscribe(evbus_sub *sub)
 {
     if (!sub)
@@ -345,7 +353,8 @@ int evbus_unsubscribe(evbus_sub *sub)
     struct evbus *bus = sub->keeper;
     if (sub->limit)
         atomic_store(&sub->limit->let_go, true);
-    evb_registry_remove(&bus->registry, sub);
+    if (!stays_registered(bus, sub))
+        evb_registry_remove(&bus->registry, sub);
     if (atomic_load(&bus->close_timed_out))
         evb_sub_cut_off(sub, EVB_DROP_UNSUBSCRIBED);
     evb_sub_leave(sub);

@@ -292,6 +292,30 @@ START_TEST(discarded_backlog_is_reported_with_its_call)
 }
 END_TEST
 
+/* The loop has read a burst, and runs the first handler before it dispatches the other events. */
+START_TEST(burst_behind_a_blocked_loop_is_reported)
+{
+    static char text[] = "dropped from the backlog of the subscription to job (by evbus_unsub";
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_backlog, text), 0);
+    evbus_sub *sub = bus_subscribe(bus, "job", NULL, outlast, NULL);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    evbus *publisher = server_bus(server, NULL);
+    bus_hold_loop(bus, &is_held);
+    for (int i = 0; i < 10; i++)
+        bus_publish(publisher, "job", "1");
+    ck_assert_int_eq(evbus_close(publisher, suite_patience(SOON)), 0);
+    bus_end(publisher);
+    ck_assert(server_answers(server)); /* it has sent the messages */
+    atomic_store(&is_held, 0);
+    expect_count(&calls, 1, SOON);
+    expect_timeout(FOR_HANDLER, FOR_REDIS);
+    bus_unsubscribe(sub);
+    free_bus();
+    ck_assert_int_eq(calls, 1);
+    ck_assert_int_eq(logged, 9);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("close_timeout");
@@ -308,5 +332,6 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, redis_gets_no_time_after_using_up_the_timeout, 60);
     suite_add_loop(suite, NULL, discarded_backlog_is_reported_with_its_call, 60,
                    2 * EVB_COUNT(backlogs));
+    suite_add(suite, NULL, burst_behind_a_blocked_loop_is_reported, 60);
     return suite_run(suite, argc, argv);
 }
