@@ -81,6 +81,7 @@ struct evb_item {
     bool plain;     /* its number is out of order among those of calls: PUBLISH only */
     bool scripted;  /* its last command was a call of the script, not PUBLISH */
     bool kept;      /* that call was to store it in the history */
+    bool transient; /* that call stored it nowhere: with sharding, all events use the script */
     bool refused;   /* a call with it was refused: it is not coalesced again */
     bool overdraws; /* its last call could exceed maxmemory (append_overdraft.lua) */
     bool pushed;    /* it may too, because a follow-up cannot overtake it */

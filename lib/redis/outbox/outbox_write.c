@@ -173,6 +173,8 @@ static void write_one(struct evb_outbox *outbox, struct evb_item *item)
     item->state = EVB_ITEM_WRITTEN;
     item->scripted = by_script(outbox, item);
     item->kept = item->scripted && item->history && outbox->history;
+    item->transient = outbox->sharded && !item->kept && !item->replaces &&
+                      item->sent == EVB_ITEM_UNSENT && !needs_script(outbox, item);
     item->overdraws = overdraws(outbox, item);
     item->call = 0;
     item->bundle = 1;

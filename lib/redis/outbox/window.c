@@ -24,6 +24,8 @@ static int64_t time_ms(const struct evb_window *window, const struct evb_item *i
 void evb_window_hear(struct evb_window *window)
 {
     advance(&window->replies, evb_clock_rough_ms());
+    if (window->stored == 0)
+        advance(&window->writes, window->replies.heard_ms);
 }
 
 void evb_window_hear_write(struct evb_window *window)
@@ -56,7 +58,7 @@ void evb_window_add(struct evb_window *window, struct evb_item *item)
         bool recent = evb_clock_rough_ms() - item->accepted_ms <= RECENT_MS;
         item->acked_ms = time_ms(window, item) - (recent ? -SILENT_MS : window->length_ms);
     }
-    if (item->scripted)
+    if (item->scripted && !item->transient)
         window->stored += evb_item_events(item);
     atomic_fetch_add(&window->events, evb_item_events(item));
     atomic_fetch_add(&window->bytes, (int64_t)item->size);
@@ -64,7 +66,7 @@ void evb_window_add(struct evb_window *window, struct evb_item *item)
 
 void evb_window_remove(struct evb_window *window, const struct evb_item *item)
 {
-    if (item->scripted)
+    if (item->scripted && !item->transient)
         window->stored -= evb_item_events(item);
     atomic_fetch_sub(&window->events, evb_item_events(item));
     atomic_fetch_sub(&window->bytes, (int64_t)item->size);

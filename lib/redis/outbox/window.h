@@ -1,8 +1,8 @@
 /*
  * window.h - the clocks and the size of the failover window. A failover loses what the old master
  * had not replicated, so acknowledged events stay in the outbox for a while. A master that is
- * silent or refuses writes may have replicated nothing, so stored events (those of script calls)
- * age only while it accepts writes. Events of a plain PUBLISH age while it answers.
+ * silent or refuses writes may have replicated nothing, so while the window holds stored events,
+ * those of script calls age only by accepted writes. Any reply ages the other events.
  * Loop only, except the sums.
  */
 #ifndef EVB_REDIS_WINDOW_H
@@ -21,7 +21,7 @@ struct evb_window {
     /* loop only */
     struct evb_window_clock replies, writes;
     int64_t trimmed_ms; /* the time of `replies` at the last trim */
-    int64_t stored;     /* how many of `events` age by `writes` */
+    int64_t stored;     /* how many of `events` Redis has stored */
 
     /* read by any thread */
     _Atomic int64_t events, bytes;

@@ -142,7 +142,6 @@ END_TEST
 START_TEST(unstored_events_do_not_displace_stored_ones)
 {
     begin(EVB_FULL_REJECT, _i ? 6 : 100, 100000, 0);
-    evb_window_hear_write(&outbox.window);
     acknowledge(2);
     be_scripted(true);
     for (int id = 3; id < 200; id++) {
@@ -164,6 +163,31 @@ START_TEST(unstored_events_do_not_displace_stored_ones)
 }
 END_TEST
 
+static size_t count_groups(const struct evb_item *unused, void *count)
+{
+    (void)unused;
+    return *(size_t *)count;
+}
+
+/* Without a history, only a job (1) is stored. */
+START_TEST(sharded_event_needs_writes_only_if_it_is_stored)
+{
+    static size_t groups;
+    groups = (size_t)_i;
+    outbox.sharded = true;
+    outbox.grouped = count_groups;
+    outbox.groups = &groups;
+    acknowledge(1);
+    for (int i = 0; i < 8; i++) {
+        now_ms += 500;
+        evb_window_hear(&outbox.window);
+    }
+    evb_outbox_trim(&outbox);
+    ck_assert_int_eq(atomic_load(&outbox.window.events), _i);
+    end("");
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("redis window");
@@ -178,5 +202,6 @@ int main(void)
     tcase_add_test(tests, for_so_long);
     tcase_add_test(tests, gives_way);
     tcase_add_loop_test(tests, unstored_events_do_not_displace_stored_ones, 0, 2);
+    tcase_add_loop_test(tests, sharded_event_needs_writes_only_if_it_is_stored, 0, 2);
     return run(suite);
 }
