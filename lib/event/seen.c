@@ -45,6 +45,13 @@ void evb_seen_init(struct evb_seen *seen, size_t window, int64_t age_ms)
     evb_list_init(&seen->idle);
 }
 
+bool evb_seen_reserve(struct evb_seen *seen)
+{
+    if (!seen->ring && seen->window > 0)
+        seen->ring = evb_calloc(seen->window, sizeof *seen->ring);
+    return seen->ring || seen->window == 0;
+}
+
 static void free_node(void *value)
 {
     struct evb_seen_node *node = value;
@@ -290,9 +297,7 @@ bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, uint64_t 
                  int64_t now_ms)
 {
     seen->run = 0;
-    if (!seen->ring && seen->window > 0)
-        seen->ring = evb_calloc(seen->window, sizeof *seen->ring);
-    if (!seen->ring)
+    if (!seen->window || !evb_seen_reserve(seen))
         return true;
     struct evb_seen_id *place = evb_map_get(&seen->ids, id, length);
     if (place && place->content == content && now_ms - place->noted_ms <= seen->age_ms)

@@ -47,6 +47,7 @@ struct evb_seen {
 /* Zeroed memory may be asked, and given back: all is new to it. The window is allocated for the
  * first id, because most buses never receive one. */
 void evb_seen_init(struct evb_seen *seen, size_t window, int64_t age_ms);
+bool evb_seen_reserve(struct evb_seen *seen); /* allocates it now. False: no memory */
 void evb_seen_fini(struct evb_seen *seen);
 uint32_t evb_seen_mark(const struct evbus_event *event);
 /* What tells an event from another one at the same position: its node and number. Not 0. */

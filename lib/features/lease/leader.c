@@ -289,6 +289,11 @@ static void go_on_alone(struct evb_leader *leader)
     if (!atomic_load(&leader->remembers)) {
         window = window < OWN_MOST ? window : OWN_MOST;
         evb_seen_init(&leader->own, window, INT64_MAX);
+        if (!evb_seen_reserve(&leader->own)) {
+            evb_log(&bus->log, EVBUS_LOG_ERROR, "%s: away=last: out of memory",
+                    leader->member.sub->entry->pattern);
+            return;
+        }
         atomic_store(&leader->remembers, true);
     }
     take_own(leader, true);
