@@ -17,6 +17,13 @@ const char *__tsan_default_options(void)
     return "atexit_sleep_ms=20";
 }
 
+/* The child resets the gate by assignment, so the sanitizer thinks that it is still locked. */
+const char *__tsan_default_suppressions(void);
+const char *__tsan_default_suppressions(void)
+{
+    return "deadlock:a_child_begins_anew\n";
+}
+
 static void *go_through(void *unused)
 {
     for (;;) {
