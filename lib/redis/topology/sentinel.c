@@ -373,12 +373,22 @@ static void on_no_opinion(void *user)
     hand_out(user, false);
 }
 
+/* The watched Sentinel may only be slow, and a faster one may name a former master. */
+static bool yields_to_watched(const struct evb_sentinel *sentinel, const struct evb_sentry *sentry)
+{
+    if (!sentinel->watched || sentry == sentinel->watched)
+        return false;
+    return sentinel->confirmed || sentry == &sentinel->ear;
+}
+
 /* While there is a master, only a later epoch can replace it, because Sentinels may know the same
  * master by different names. */
-static bool is_behind(const struct evb_sentinel *sentinel, const struct evb_master *master)
+static bool is_behind(const struct evb_sentinel *sentinel, const struct evb_sentry *sentry,
+                      const struct evb_master *master)
 {
     const struct evb_master *last = &sentinel->master;
-    bool lacks_master = sentinel->wanted && !sentinel->opinion.at_ms;
+    bool lacks_master =
+        sentinel->wanted && !sentinel->opinion.at_ms && !yields_to_watched(sentinel, sentry);
     return master->epoch >= 0 &&
            (lacks_master ? master->epoch < last->epoch : master->epoch <= last->epoch);
 }
@@ -457,7 +467,7 @@ static void on_named(struct evb_sentry *sentry, const struct evb_master *master,
         reject(sentinel, sentry, why);
         return;
     }
-    if (!same && is_behind(sentinel, master)) {
+    if (!same && is_behind(sentinel, sentry, master)) {
         snprintf(why, sizeof why, "it is behind the others and still names %s:%d", master->host,
                  master->port);
         sentry->behind = true;

@@ -169,7 +169,8 @@ START_TEST(new_bus_leaves_an_unreachable_master_of_the_same_epoch)
 }
 END_TEST
 
-/* The outdated Sentinel is listed second or third. */
+/* The outdated Sentinel is listed second or third. It must not be the first to answer, because
+ * with equal epochs the bus would use its master. */
 START_TEST(new_bus_waits_for_a_master_that_two_sentinels_name)
 {
     struct server *master = server_start_tcp(NULL), *former = server_start_tcp(NULL);
@@ -180,8 +181,12 @@ START_TEST(new_bus_waits_for_a_master_that_two_sentinels_name)
         sentinels[i] = start_sentinel((i == _i + 1 ? former : master)->port, server_free_port());
     snprintf(hosts, sizeof hosts, "127.0.0.1:%d,127.0.0.1:%d,127.0.0.1:%d", sentinels[0]->port,
              sentinels[1]->port, sentinels[2]->port);
+    server_stop(sentinels[_i + 1]);
     evbus *bus = bus_with("sentinel.hosts", hosts, "reconnect.backoff.max", "200ms", NULL);
     bus_publish(bus, "event", "1");
+    for (struct wait w = wait_for(SOON); evbus_stat(bus, "connect_errors") == 0;)
+        ck_assert(wait_more(&w));
+    server_continue(sentinels[_i + 1]);
     for (struct wait w = wait_for(SOON); evbus_stat(bus, "connect_errors") < 10;) {
         ck_assert_int_eq(server_command(former, "DBSIZE"), 0);
         ck_assert(wait_more(&w));
