@@ -35,7 +35,7 @@ struct evb_trigger {
     uint32_t type; /* its hash */
 };
 
-/* A thread as the consumer of one pull queue (local/queue.c). The pointers are only compared. */
+/* A thread as the consumer of one pull queue (queue_pull.c). The pointers are only compared. */
 struct evb_pulled {
     const void *_Atomic queue; /* NULL: the slot is free; any thread may clear it */
     atomic_int refs;           /* the thread's references to `event`; read by any thread */

@@ -8,7 +8,7 @@
  *   decode        the envelope
  *   seen before?  Redis sends a copy for each matching subscription, and publishers send again
  *                 after an outage
- *   deliver       to the subscribers in this process (deliver.c, local/sub.c)
+ *   deliver       to the subscribers in this process (deliver.c, local/sub_deliver.c)
  *
  * An event that cannot be delivered is read from the history later, or reported as a gap.
  */

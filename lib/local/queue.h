@@ -5,6 +5,7 @@
 #ifndef EVB_QUEUE_H
 #define EVB_QUEUE_H
 #include "local/parking.h"
+#include "local/queue_pending.h"
 #include "local/sub.h"
 
 enum { EVB_COME_BACK_MS = 500 }; /* a consumer that has not pulled for so long has stopped */
@@ -138,5 +139,42 @@ evbus_sub **evb_queue_take_subs(evbus_queue *queue, int *count); /* the array, n
 /* References to the first of its subscriptions that live, as many as there is room for; answers how
  * many live. */
 int evb_queue_list_subs(evbus_queue *queue, evbus_sub **subs, int room, int *listed);
+
+/* ---- for queue.c and queue_pull.c ---- */
+
+void evb_queue_signal(evbus_queue *queue);   /* makes the descriptor readable; lock held */
+void evb_queue_unsignal(evbus_queue *queue); /* lock held */
+void evb_queue_tell_edge(evbus_queue *queue);
+void evb_queue_drop_item(evbus_queue *queue, struct evb_fifo_item *item); /* lock held */
+
+static inline struct evb_pending_list evb_queue_pending(evbus_queue *queue)
+{
+    return (struct evb_pending_list){&queue->lock, &queue->in_hand};
+}
+
+static inline bool evb_queue_is_empty(const evbus_queue *queue)
+{
+    return queue->fifo.count == 0 && !queue->answers && evb_list_empty(&queue->ready) &&
+           !queue->parking.resumes;
+}
+
+static inline struct evb_fill evb_queue_fill(const evbus_queue *queue)
+{
+    const struct evb_fifo *fifo = &queue->fifo;
+    return (struct evb_fill){fifo->count, fifo->bytes, fifo->max_events, fifo->max_bytes};
+}
+
+/* Up to `max`, as items without a subscription. Lock held. */
+static inline int evb_queue_take_answers(evbus_queue *queue, struct evb_fifo_item *items, int max)
+{
+    int n = 0;
+    for (; n < max && queue->answers; n++) {
+        items[n] = (struct evb_fifo_item){.event = queue->answers->event};
+        queue->answers = queue->answers->next;
+    }
+    if (!queue->answers)
+        queue->answers_end = &queue->answers;
+    return n;
+}
 
 #endif
