@@ -63,14 +63,24 @@ static void expect_host(int form, const char *words, const char *out, const char
     program_free(host);
 }
 
+/* Keeps the runner's options, which collect the reports of all processes. */
+static void add_options(const char *variable, const char *options)
+{
+    const char *before = getenv(variable);
+    char *all;
+    ck_assert_int_gt(asprintf(&all, "%s:%s", before ? before : "", options), 0);
+    setenv(variable, all, 1);
+    free(all);
+}
+
 static struct server *plan_server(void)
 {
     struct server *server = server_plan_named(false, NULL);
     program_set_patience();
     setenv("EVBUS_REDIS_URL", server->named_url, 1);
     /* OpenSSL's objects cannot be freed after its cleanup, nor an unloaded plugin's statics. */
-    setenv("ASAN_OPTIONS", "detect_leaks=0", 1);
-    setenv("TSAN_OPTIONS", "atexit_sleep_ms=0 die_after_fork=0", 1);
+    add_options("ASAN_OPTIONS", "detect_leaks=0");
+    add_options("TSAN_OPTIONS", "atexit_sleep_ms=0 die_after_fork=0");
     return server;
 }
 
