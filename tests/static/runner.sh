@@ -204,6 +204,13 @@ FAILED: second
   rerun: false
 END
 
+program background 'set -eu' '. tests/harness/stages.sh' 'start_background_stage expr 0' 'stage first - true' \
+    'finish_background_stage second' stages_summary
+fails_in_background() {
+    ! "$work/background" >"$work/output" && grep -qx 0 "$work/output" && grep -qx '  rerun: expr 0' "$work/output"
+}
+check 'a failed background stage prints its output, and fails the run' fails_in_background
+
 release_runs() { STAGES=$1 tests/release.sh echo make 2>&1 | grep -oE '^make .*|no stage "\w+"'; }
 check 'STAGES selects release checks' diff <(echo make check-hiredis NEWEST=all) <(release_runs check-hiredis)
 check 'an unknown stage is refused before any runs' diff <(echo 'no stage "san"') <(release_runs 'abicheck san')

@@ -1,5 +1,5 @@
 /* it_unsharded.c - what is particular to a real Redis Cluster with cluster.sharding=no.
- * tests/variants/unsharded.sh runs the tests of the features there. */
+ * `make check-unsharded` runs the tests of the features there. */
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/cluster.h"
