@@ -373,10 +373,11 @@ static void on_no_opinion(void *user)
     hand_out(user, false);
 }
 
-/* The watched Sentinel may only be slow, and a faster one may name a former master. */
+/* The watched Sentinel may only be slow, and a faster one may name a former master. A bus that has
+ * been connected does not wait for it, because that would delay its recovery. */
 static bool yields_to_watched(const struct evb_sentinel *sentinel, const struct evb_sentry *sentry)
 {
-    if (!sentinel->watched || sentry == sentinel->watched)
+    if (!sentinel->is_new_bus || !sentinel->watched || sentry == sentinel->watched)
         return false;
     return sentinel->confirmed || sentry == &sentinel->ear;
 }
@@ -494,6 +495,8 @@ static const struct evb_sentry_hooks hooks = {on_named, on_other, on_address, on
 
 int evb_sentinel_find(struct evb_sentinel *sentinel)
 {
+    sentinel->is_new_bus = sentinel->start_failed;
+    sentinel->start_failed = false;
     if (sentinel->fresh) {
         sentinel->fresh = false;
         return 1;
@@ -536,6 +539,7 @@ void evb_sentinel_doubt(struct evb_sentinel *sentinel)
  * rival must be named twice: by two Sentinels, or by one after all others have had their turn. */
 void evb_sentinel_try_rival(struct evb_sentinel *sentinel)
 {
+    sentinel->start_failed = true;
     if (sentinel->confirmed)
         return;
     if (!sentinel->rival_repeated || sentinel->rival.epoch != sentinel->master.epoch) {

@@ -49,6 +49,8 @@ struct evb_sentinel {
     struct evb_master rival;       /* named by another Sentinel for the same epoch; port 0: none */
     bool rival_repeated;           /* `rival` was named twice */
     bool confirmed;                /* two Sentinels have named the same master */
+    bool start_failed;             /* evb_sentinel_try_rival() was called since the last find */
+    bool is_new_bus;               /* the same, before the last find */
     bool on;                       /* from a find to the next stop */
     bool searching, wanted;        /* an answer is needed; found() is to be called */
     bool fresh;                    /* evb_sentinel_find() has not returned the new `master` yet */

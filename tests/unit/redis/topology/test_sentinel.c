@@ -518,17 +518,23 @@ START_TEST(unreachable_master_yields_to_one_of_the_same_epoch)
 END_TEST
 
 /* The third Sentinel names another master, and is asked while the first one's answer is late. */
-START_TEST(confirmed_master_stays_while_the_watched_sentinel_is_slow)
+START_TEST(only_a_new_bus_keeps_the_master_of_a_slow_sentinel)
 {
+    bool has_connected = _i;
     names(2, "10.0.0.2", 1, "master");
     begin();
     run_for(base, 100);
+    evb_sentinel_try_rival(sentinel);
+    if (has_connected) {
+        find();
+        await_story("10.0.0.1 10.0.0.1");
+    }
     story[0] = '\0';
     scripted_deafen(server[0], SCRIPTED_PUBLISHER, true);
     int64_t since_ms = evb_clock_mono_ms();
     find();
     await_story("10.0.0.");
-    ck_assert_str_eq(story, "10.0.0.1 ");
+    ck_assert_str_eq(story, has_connected ? "10.0.0.2 " : "10.0.0.1 ");
     ck_assert_int_lt(evb_clock_mono_ms() - since_ms, 1000);
 }
 END_TEST
@@ -539,6 +545,7 @@ START_TEST(late_second_opinion_needs_a_later_epoch)
     names(1, "10.0.0.2", 1 + _i, "master");
     scripted_answer(server[1], "SENTINEL GET-MASTER-ADDR-BY-NAME", "", 0);
     begin();
+    evb_sentinel_try_rival(sentinel);
     story[0] = '\0';
     scripted_deafen(server[0], SCRIPTED_PUBLISHER, true);
     find();
@@ -614,7 +621,7 @@ int main(void)
     tcase_add_test(tests, second_opinion_comes_from_a_discovered_sentinel);
     tcase_add_loop_test(tests, second_opinion_is_awaited_briefly, 0, 2);
     tcase_add_loop_test(tests, unreachable_master_yields_to_one_of_the_same_epoch, 0, 2);
-    tcase_add_test(tests, confirmed_master_stays_while_the_watched_sentinel_is_slow);
+    tcase_add_loop_test(tests, only_a_new_bus_keeps_the_master_of_a_slow_sentinel, 0, 2);
     tcase_add_loop_test(tests, late_second_opinion_needs_a_later_epoch, 0, 2);
     return unit_run(suite);
 }
