@@ -254,7 +254,7 @@ run() { # run FOLDER WANTED [VARIABLE=VALUE]...
     local status=0 allowed='^[0-9T:.-]+Z warning ' # a program may turn its log on
     [[ ! $1 =~ /evbus_(dead_retry|sub_stat|test)\.3/ ]] || allowed+='|^libevbus: ' # these show a failure
     env -i PATH="$PATH" TMPDIR="$tmp" ${ASAN_OPTIONS+ASAN_OPTIONS="$ASAN_OPTIONS"} \
-        ${TSAN_OPTIONS+TSAN_OPTIONS="$TSAN_OPTIONS"} "${@:3}" \
+        ${TSAN_OPTIONS+TSAN_OPTIONS="$TSAN_OPTIONS"} ${UBSAN_OPTIONS+UBSAN_OPTIONS="$UBSAN_OPTIONS"} "${@:3}" \
         timeout --kill-after=5 "$limit" "$1/program" >"$1/out" 2>"$1/err" </dev/null || status=$?
     if [ "$status" != 0 ] || grep -qvE "$allowed" "$1/err"; then
         echo "${3-without Redis}: exit $status" && head -n 40 "$1/err"
