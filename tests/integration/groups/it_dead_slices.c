@@ -2,7 +2,8 @@
 #include "fixtures/gateway.h"
 #include <jansson.h>
 
-enum { WAIT_MS = 60000, LETTERS = 150, LARGE = 1000000 };
+/* Just over the 64 MiB of one result: the time grows with the square of the size. */
+enum { WAIT_MS = 60000, LETTERS = 70, LARGE = 1000000 };
 
 static evbus *bus;
 static atomic_int calls, misplaced;
@@ -97,10 +98,10 @@ static void settle_with_tool(char *verb, char *filter, const char *summary)
 START_TEST(tool_settles_each_letter_once)
 {
     make_letters(LARGE);
-    settle_with_tool("retry", "--since=1h", " 150 retried, 0 already");
+    settle_with_tool("retry", "--since=1h", " 70 retried, 0 already");
     expect_rounds(2);
     settle_with_tool("drop", "--limit=2", " 2 dropped");
-    settle_with_tool("drop", NULL, " 148 dropped, 0 already");
+    settle_with_tool("drop", NULL, " 68 dropped, 0 already");
     ck_assert_int_eq(count_letters(), 0);
     bus_end(bus);
 }
