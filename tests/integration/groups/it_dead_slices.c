@@ -145,6 +145,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("dead letters: slices");
     add(suite, "query", slices_return_each_letter_once);
     suite_set_timeout(add(suite, "tool", tool_settles_each_letter_once), 240);
-    suite_set_timeout(add(suite, "gateway", gateway_settles_each_letter_once), 240);
+    /* The gateway gives each request eight seconds. */
+    suite_set_timeout(suite_realtime(add(suite, "gateway", gateway_settles_each_letter_once)), 240);
     return suite_run(suite, argc, argv);
 }

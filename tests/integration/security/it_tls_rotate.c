@@ -89,7 +89,8 @@ static void open_all(void)
     expect_connected(bus, SOON);
     peer_ask(peer, "connected %d", suite_patience(SOON));
     talk_again(&talk, now_us());
-    traffic = traffic_start(bus, PACE_US);
+    /* Under a sanitizer, the peer would not catch up within recovery.max.time at the full rate. */
+    traffic = traffic_start(bus, suite_stretched(PACE_US));
 }
 
 static void close_all(enum traffic_promise promise, const char *what)
