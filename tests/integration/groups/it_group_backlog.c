@@ -542,6 +542,8 @@ START_TEST(refusing_a_burst_costs_about_as_much_as_storing_it)
 {
     enum { BURST = 6000, CALL_EVENTS = 256 };
     char url[40];
+    if (server_skip_in_cluster("a Cluster's bus would bypass the proxy"))
+        return;
     server = server_start(NULL);
     create_group("order.paid", "group=g");
     struct middle *middle = middle_start();

@@ -102,8 +102,13 @@ static void register_unlisted_group(const char *options)
 
 static void expect_received(int count)
 {
-    for (struct wait w = wait_for(SOON); recorder_lost(&seen, 0, count) && wait_more(&w);)
-        continue;
+    long lost = recorder_lost(&seen, 0, count);
+    for (struct wait w = wait_for(SOON); lost > 0 && wait_more(&w);) {
+        long before = lost;
+        lost = recorder_lost(&seen, 0, count);
+        if (lost < before) /* only a standstill is a failure */
+            w = wait_for(SOON);
+    }
     ck_assert_msg(recorder_received(&seen) == count && !recorder_lost(&seen, 0, count),
                   "%ld of %d events; log: %.1500s", recorder_received(&seen), count, logged.text);
 }

@@ -281,7 +281,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("later");
     suite_add(suite, "each_once_and_in_time", each_once_and_in_time, 300);
     suite_add(suite, "looked_at", looked_at, 60);
-    suite_add(suite, "taken_back", taken_back, 60);
+    suite_add_realtime(suite, "taken_back", taken_back, 60);
     suite_add(suite, "after_a_restart_of_all", after_a_restart_of_all, 60);
     suite_add(suite, "as_any_other_event", as_any_other_event, 60);
     suite_add(suite, "in_a_cluster", in_a_cluster, 200);

@@ -39,7 +39,8 @@ static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
     if (strcmp(told.cause, "rolled-back") != 0) {
         atomic_fetch_add(&others, 1);
     } else {
-        gap = told;
+        if (atomic_load(&gaps) == 0)
+            gap = told;
         atomic_fetch_add(&gaps, 1);
     }
     return 0;
@@ -143,7 +144,8 @@ START_TEST(what_only_the_new_one_has)
     expect_seen(2, 10);
     expect_seen(1, 110 + more);
     expect_count(&gaps, 1, SOON);
-    ck_assert_int_eq(atomic_load(&gaps), 1);
+    /* With size=10, it may be reading the history, and then reports a gap beside the bus's. */
+    ck_assert_int_le(atomic_load(&gaps), _i % 5 == 4 ? 2 : 1);
     ck_assert_int_eq(atomic_load(&others), 0);
     ck_assert_int_le(gap.from_us, split_us);
     ck_assert_int_ge(gap.to_us, back_us / 1000 * 1000);
