@@ -104,9 +104,8 @@ START_TEST(a_leader_closes_after_a_flush)
 }
 END_TEST
 
-static bool was_denied(void *unused)
+static bool was_denied(void)
 {
-    (void)unused;
     char *log = server_text(server, "ACL LOG");
     bool denied = strstr(log, "xrange") != NULL;
     free(log);
@@ -121,7 +120,7 @@ static int64_t stoppable_clock_us(void)
     return at_us ? at_us : now_us() - skipped_us;
 }
 
-/* The library's clock stands still during the denial, so that it is always brief. */
+/* The library's clock stands still after a refused read, so that the denial is always brief. */
 START_TEST(a_brief_denial_of_reads_skips_nothing)
 {
     allowed = 1;
@@ -132,7 +131,10 @@ START_TEST(a_brief_denial_of_reads_skips_nothing)
     evb_clock_set(NULL, stoppable_clock_us);
     server_command(server, "ACL SETUSER default -xrange");
     allowed = 1000;
-    ck_assert(until(was_denied, NULL, SOON));
+    for (struct wait wait = wait_for(SOON); !was_denied();) {
+        ck_assert(wait_more(&wait));
+        stopped_at_us += 1000; /* the next read may wait for a timer */
+    }
     server_command(server, "ACL SETUSER default +xrange");
     skipped_us = now_us() - stopped_at_us;
     stopped_at_us = 0;
