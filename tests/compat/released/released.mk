@@ -21,7 +21,8 @@ COMPAT_TESTS := $(call of_tested_releases,$(BESIDE_TESTS) $(STORED_TESTS) $(UPGR
 BINDING_TESTS := $(foreach r,$(LATER_RELEASES),$(foreach l,$(LANGUAGES),binding_$l_$r programs_$l_$r))
 # The declarations for TypeScript are stable from 0.5.0 on.
 TYPES_TESTS := $(addprefix types_,$(filter-out 0.1.0 0.2.0 0.3.0 0.4.0,$(LATER_RELEASES)))
-NEWEST_BINDING_TESTS := $(filter %_$(NEWEST_RELEASE),$(BINDING_TESTS) $(TYPES_TESTS))
+# The selection of .ci/run.
+NEWEST_BINDING_TESTS := $(LANGUAGES:%=programs_%_$(NEWEST_RELEASE)) types_$(NEWEST_RELEASE)
 
 $(RB)/%/Makefile:
 	@git cat-file -e $(call commit_of,$*)^{commit} 2>/dev/null || { \
