@@ -70,8 +70,10 @@ execute_named() { # execute_named PROGRAM LOG NAME
 }
 
 # A test may ignore a child's status and standard error, so each process writes its reports to PREFIX.PID.
+# handle_abort turns a failed assertion into a report.
 redirect_reports() { # redirect_reports PREFIX
-    export ASAN_OPTIONS="${ASAN_OPTIONS-}:log_path=$1" TSAN_OPTIONS="${TSAN_OPTIONS-}:log_path=$1"
+    export ASAN_OPTIONS="${ASAN_OPTIONS-}:handle_abort=1:log_path=$1"
+    export TSAN_OPTIONS="${TSAN_OPTIONS-}:handle_abort=1:log_path=$1"
     export UBSAN_OPTIONS="${UBSAN_OPTIONS-}:log_path=$1:print_summary=1" # gcc's writes only the summary there
 }
 

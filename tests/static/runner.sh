@@ -107,6 +107,16 @@ failed: leaks
 4 passed, 1 failed, 0 skipped
 END
 
+program ignores_child "$work/asserts" 'echo "1 passed, 0 failed"'
+reports_assertion() {
+    B=$work CPPFLAGS=-fsanitize=address tests/run.sh ignores_child | grep 'FAILED: a sanitizer reported'
+}
+if gcc -fsanitize=address -include assert.h -x c -o "$work/asserts" - <<<'int main(void) { assert(0); }'; then
+    check 'a failed assertion in a child counts as a report' reports_assertion
+else
+    skip 'a failed assertion in a child counts as a report' 'needs gcc with its address sanitizer'
+fi
+
 # With this sleep(1), the limit passes when the script says so.
 mkdir "$work/bin"
 program bin/sleep "[ \$1 = 300 ] || exec /bin/sleep \$1" "until rm $work/limit; do /bin/sleep 0.05; done"

@@ -49,8 +49,10 @@ static int work(evbus_sub *sub, evbus_event *event, void *user)
     note('b', event);
     atomic_fetch_add(&running, 1);
     nap_us(kills ? atoi(kills) * INT64_C(1000) : 1000);
-    if (kills)
+    if (kills) {
+        signal(SIGABRT, SIG_DFL); /* a sanitizer would report it */
         abort();
+    }
     if (user && event_number(event) == 1)
         outlast_neighbours();
     atomic_fetch_sub(&running, 1);
