@@ -427,7 +427,8 @@ static int run_job(const struct subscription *s, evbus_event *event)
     const char *id = evbus_event_id(event);
     int number = number_of(event), attempt = evbus_event_attempt(event);
     const char *fate = fate_of(s->action, number, attempt);
-    int delay_ms = strcmp(fate, "fail") ? 0 : 100 + number * 389 % (attempt == 1 ? 1700 : 500);
+    int spread_ms = attempt == 1 ? 1700 : 500;
+    int delay_ms = strcmp(fate, "fail") ? 0 : 100 + number * 389 % spread_ms;
     char reason[80];
     snprintf(reason, sizeof reason, "%s %s in attempt %d", fate, id, attempt);
     record("job %s %s %d %s %d", s->name, id, attempt, fate, delay_ms);

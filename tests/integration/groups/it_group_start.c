@@ -1,6 +1,7 @@
 /* it_group_start.c - where a new group starts: at the subscribe call, or earlier with from=. */
 #include "harness/bus.h"
 #include "harness/cluster.h"
+#include "harness/commandstats.h"
 #include "harness/must.h"
 #include "harness/peer.h"
 #include "harness/recorder.h"
@@ -815,9 +816,7 @@ START_TEST(one_key_needs_no_heartbeat_for_each_job)
     publish(4 * WINDOW);
     bus_subscribe(worker, "job.*", "group=g from=all key=all", recorder_handle, &handled);
     expect_all_without_gap(0);
-    char *stats = server_text(server, "INFO commandstats");
-    const char *name = server_is_redis_6() ? "cmdstat_xinfo:" : "cmdstat_xinfo|groups:";
-    int calls = (int)number_after(stats, name, '=');
+    int calls = (int)server_calls(server, server_is_redis_6() ? "xinfo" : "xinfo|groups");
     ck_assert_msg(calls > 0 && calls < total / 2, "%d calls for %d jobs", calls, total);
     end();
 }

@@ -1,5 +1,6 @@
 /* it_replicas.c - publish.replicas: an event is acknowledged when a replica has it. */
 #include "harness/bus.h"
+#include "harness/commandstats.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -65,11 +66,9 @@ START_TEST(one_wait_a_call)
     publish(bus, 5000);
     server_continue(master);
     expect_count(&acked, 5000, SOON);
-    char *stats = server_text(master, "INFO commandstats"),
-         *wait = strstr(stats, "cmdstat_wait:calls=");
-    ck_assert_ptr_nonnull(wait);
-    ck_assert_int_lt(atoi(wait + strlen("cmdstat_wait:calls=")), 1000);
-    free(stats);
+    long long waits = server_calls(master, "wait");
+    ck_assert_int_gt(waits, 0);
+    ck_assert_int_lt(waits, 1000);
     bus_end(bus);
 }
 END_TEST

@@ -306,10 +306,10 @@ static void publish(enum publisher by, const char *type, int flags)
     int length = snprintf(data, sizeof data, "{\"p\":%d,\"n\":%d}", (int)by, n);
     fact->from_us = now_wall_us();
     play.published[by] = n;
-    int sent = event && evbus_event_set_json(event, data, (size_t)length) == 0
-                   ? evbus_publish_report(by == BY_HOST ? play.host : play.guest, event, flags,
-                                          on_report, fact)
-                   : EVBUS_ENOMEM;
+    evbus *bus = by == BY_HOST ? play.host : play.guest;
+    int sent = EVBUS_ENOMEM;
+    if (event && evbus_event_set_json(event, data, (size_t)length) == 0)
+        sent = evbus_publish_report(bus, event, flags, on_report, fact);
     atomic_store(&fact->accepted, sent > 0);
     fact->local = sent > 0 && sent & EVBUS_SENT_LOCAL;
     evbus_event_unref(event);
