@@ -8,6 +8,7 @@
 #define HARNESS_RECORDER_H
 #include <evbus.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -21,7 +22,7 @@ struct recorder_line {   /* one publisher's; under lock */
 struct recorder {
     pthread_mutex_t lock;
     struct recorder_line line[RECORDER_PUBLISHERS];
-    long received, doubled, reordered, foreign;
+    atomic_long received, doubled, reordered, foreign; /* tests read them without the lock */
 };
 
 void recorder_init(struct recorder *recorder);
