@@ -501,7 +501,12 @@ START_TEST(holder_resumes_in_order_after_its_lease_has_expired)
     lose_lease_during_backoff(&process, &kinds[_i]);
     for (int64_t expiry_us = now_us() + 1100000; now_us() < expiry_us;)
         nap_us(10000);
+    /* A leader that renews its lease before it notices the expiry keeps the hour's delay. */
+    server_stop(server);
     released = 1;
+    for (struct wait w = wait_for(SOON); evbus_sub_stat(process.sub, "leading") > 0;)
+        ck_assert(wait_more(&w));
+    server_continue(server);
     expect_count(&written, 10, SOON);
     stop(&process);
     ck_assert_int_eq(out_of_order + duplicates, 0);
