@@ -336,7 +336,6 @@ int main(int argc, char **argv)
     TCase *all = tcase_create("fair");
     suite_set_timeout(all, 90);
     tcase_add_loop_test(all, idle_groups_do_not_slow_a_busy_one, 0, 2);
-    tcase_add_test(all, a_backlog_is_read_in_whole_prefetches);
     tcase_add_test(all, backlogs_do_not_starve_a_quiet_group);
     tcase_add_test(all, large_events_after_small_ones_fit_the_replies);
     tcase_add_loop_test(all, unstarted_jobs_move_to_an_idle_member, 0, 2);
@@ -345,5 +344,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(all, conflicts_are_reported_and_restarts_are_not, 0, 2);
     tcase_add_test(all, a_restarted_consumer_gets_its_job_at_once);
     suite_add_tcase(suite, all);
+    /* A loop that needs over 20 ms for a prefetch splits it. */
+    suite_add_realtime(suite, "prefetches", a_backlog_is_read_in_whole_prefetches, 90);
     return suite_run(suite, argc, argv);
 }

@@ -446,7 +446,7 @@ START_TEST(reconnecting_without_subscriptions_loses_nothing)
     middle_refuse_subscriptions(middle, MIDDLE_ACCEPTS);
     expect_received(15);
     expect_logged("reconnecting to recover missed events");
-    ck_assert_ptr_null(strstr(logged.text, "responder"));
+    ck_assert(!is_logged("responder"));
     end_with_proxy(middle);
 }
 END_TEST

@@ -250,6 +250,17 @@ static void expect_peer_has_all(void)
     expect_totals(published);
 }
 
+/* A stored event waits for the peer's recovery, whereas the talk would overtake it. */
+static void expect_peer_has_recovered(void)
+{
+    evbus_event *last = event_numbered("traffic.last", TRAFFIC_THREADS, 1, 0);
+    ck_assert_int_gt(evbus_publish_event(bus, last, EVBUS_REDIS_ONLY), 0);
+    evbus_event_unref(last);
+    struct wait wait = wait_for(SOON);
+    while (strstr(peer_ask(peer, "lost %d 1", TRAFFIC_THREADS), "1-1"))
+        ck_assert(wait_more(&wait));
+}
+
 START_TEST(under_traffic)
 {
     const struct trouble *trouble = &troubles[_i];
@@ -270,6 +281,8 @@ START_TEST(under_traffic)
     expect_sound_stream(trouble);
     if (trouble->promise == TRAFFIC_KEPT)
         expect_peer_has_all(); /* before it hears what nobody keeps */
+    else
+        expect_peer_has_recovered();
     talk_start(&talk, bus, peer);
     talk_again(&talk, now_us());
     traffic_close(traffic, &talk, peer, trouble->promise, trouble->what);

@@ -34,7 +34,7 @@ START_TEST(all_that_the_manual_grants)
     expect_published("anything.else", NULL);
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
     expect_nothing_denied();
-    ck_assert_msg(!strstr(logged.text, "needs"), "%s", logged.text);
+    ck_assert_msg(!is_logged("needs"), "%s", logged.text);
     bus_end(other);
     end();
 }

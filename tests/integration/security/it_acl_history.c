@@ -104,7 +104,7 @@ START_TEST(history_off)
     expect_count(&seen, 4, SOON);
     ck_assert_ptr_null(evbus_history(bus, "source=redis", suite_patience(SOON)));
     ck_assert_int_eq(evbus_last_code(), EVBUS_ENOTSUP);
-    ck_assert_msg(!strstr(logged.text, "no history"), "%s", logged.text);
+    ck_assert_msg(!is_logged("no history"), "%s", logged.text);
     ck_assert_int_eq(server_command(server, "DBSIZE"), 0);
     end();
 }

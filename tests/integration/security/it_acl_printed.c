@@ -662,8 +662,8 @@ START_TEST(refused_hand_over_is_logged)
     expect_next_event();
     bus_unsubscribe(sub);
     expect_logged("wait for lease.ttl");
-    ck_assert_msg(names(logged.text, for_hand_over[_i]), "%s", logged.text);
     close_buses();
+    ck_assert_msg(names(logged.text, for_hand_over[_i]), "%s", logged.text);
     server_free(server);
 }
 END_TEST
