@@ -253,9 +253,7 @@ static void expect_peer_has_all(void)
 /* A stored event waits for the peer's recovery, whereas the talk would overtake it. */
 static void expect_peer_has_recovered(void)
 {
-    evbus_event *last = event_numbered("traffic.last", TRAFFIC_THREADS, 1, 0);
-    ck_assert_int_gt(evbus_publish_event(bus, last, EVBUS_REDIS_ONLY), 0);
-    evbus_event_unref(last);
+    ck_assert_int_gt(publish_numbered(bus, "last", TRAFFIC_THREADS, 1), 0);
     struct wait wait = wait_for(SOON);
     while (strstr(peer_ask(peer, "lost %d 1", TRAFFIC_THREADS), "1-1"))
         ck_assert(wait_more(&wait));
@@ -269,6 +267,7 @@ START_TEST(under_traffic)
                      "history.exclude", "talk.*", NULL);
     peer = peer_start(server, "bus.name=peer reconnect.backoff.max=200ms history.exclude=talk.*");
     peer_ask(peer, "gaps");
+    peer_ask(peer, "record last");
     peer_ask(peer, "record traffic.* size=10000000 bytes=4GiB");
     expect_connected(bus, SOON);
     peer_ask(peer, "connected %d", suite_patience(SOON));
