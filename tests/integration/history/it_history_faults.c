@@ -267,7 +267,7 @@ START_TEST(under_traffic)
                      "history.exclude", "talk.*", NULL);
     peer = peer_start(server, "bus.name=peer reconnect.backoff.max=200ms history.exclude=talk.*");
     peer_ask(peer, "gaps");
-    peer_ask(peer, "record last");
+    peer_ask(peer, "record last scope=redis");
     peer_ask(peer, "record traffic.* size=10000000 bytes=4GiB");
     expect_connected(bus, SOON);
     peer_ask(peer, "connected %d", suite_patience(SOON));
