@@ -35,7 +35,7 @@ extern "C" {
 #pragma GCC visibility push(default)
 #endif
 
-#define EVBUS_VERSION_NUMBER 0x000900 /* 0xMMmmpp: major, minor, patch */
+#define EVBUS_VERSION_NUMBER 0x000a00 /* 0xMMmmpp: major, minor, patch */
 
 typedef struct evbus evbus;               /* a bus */
 typedef struct evbus_config evbus_config; /* settings for a bus */
@@ -148,7 +148,7 @@ typedef void (*evbus_free_fn)(void *user);
 typedef int (*evbus_password_fn)(char *password, size_t room, void *user);
 
 /* ---- library ---- */
-const char *evbus_version(void);       /* such as "0.9.0" */
+const char *evbus_version(void);       /* such as "0.10.0" */
 int evbus_version_number(void);        /* of the running library; see EVBUS_VERSION_NUMBER */
 int evbus_has(const char *feature);    /* 1 or 0; for example "tls" */
 const char *evbus_strerror(int error); /* such as "invalid argument"; never NULL */
@@ -201,12 +201,16 @@ evbus *evbus_default(void);
 /* Graceful shutdown: waits until all events are sent and handled, and disconnects. Meanwhile
  * handlers, and threads that process an event from a queue, can still publish and reply; other
  * callers get EVBUS_ECLOSED. Dropped events are logged, but only evbus_flush() fails for them.
- * EVBUS_ETIMEDOUT: closing continues; call again, or evbus_free(). Prefer one call with the whole
- * timeout: after several short ones, the next process repeats more events. */
+ * EVBUS_ETIMEDOUT: closing continues. Prefer one call with the whole timeout: after several short
+ * ones, the next process repeats more events.
+ * To shut down, call evbus_close(), then evbus_unsubscribe() for each subscription, and then
+ * evbus_free(), also after a timeout. Without unsubscribing, a job that is still running can be
+ * redelivered. */
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
-/* Call evbus_close() first: unsent events are dropped and logged. Waits for running handlers and,
- * if they have outlasted evbus_close(), up to a second for Redis to take their results. */
+/* The last step of a shutdown; see evbus_close(). Unsent events are dropped and logged. Waits for
+ * running handlers, and up to a second for Redis to take the results of those that finished after
+ * closing had timed out. */
 void evbus_free(evbus *bus);
 /* Waits until all events accepted before have their final outcome. EVBUS_EFULL, EVBUS_EDENIED,
  * EVBUS_EREMOTE: some were dropped or refused; the message has their number. */

@@ -5,7 +5,7 @@ const { existsSync } = require('node:fs');
 const { join } = require('node:path');
 const koffi = require('koffi');
 
-const oldest = 0x000900;
+const oldest = 0x000a00;
 
 // `make npm` adds this file. File tracers, such as Vercel's, recognize a path of this form.
 const carried = join(__dirname, 'libs', 'libevbus.so');
