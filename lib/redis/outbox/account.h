@@ -55,7 +55,8 @@ struct evb_account {
     /* loop only */
     struct evb_node outboxes;
     int outbox_count;
-    int64_t taken_events, taken_bytes; /* the part of `owed` that has left the loop's inbox */
+    int64_t taken_events, taken_bytes;   /* the part of `owed` that has left the loop's inbox */
+    int64_t window_events, window_bytes; /* the sums of all failover windows */
     bool high;
     bool closing; /* follow-ups expire like other events */
 };

@@ -22,7 +22,7 @@ enum evb_admission evb_outbox_admit(struct evb_outbox *outbox, size_t size)
 void evb_outbox_init(struct evb_outbox *outbox, struct evb_account *account,
                      struct evb_metrics *metrics)
 {
-    outbox->account = account;
+    outbox->account = outbox->window.account = account;
     outbox->metrics = metrics;
     evb_list_push(&account->outboxes, &outbox->node);
     account->outbox_count++;
@@ -79,25 +79,77 @@ static struct evb_item *oldest_in_window(struct evb_outbox *outbox)
     return first;
 }
 
-void evb_outbox_trim(struct evb_outbox *outbox)
+static void drop_expired(struct evb_outbox *outbox)
 {
-    const struct evb_account *account = outbox->account;
-    struct evb_window *window = &outbox->window;
-    int64_t events = (account->max_events - evb_account_events(account)) / account->outbox_count;
-    int64_t bytes = (account->max_bytes - evb_account_bytes(account)) / account->outbox_count;
-    int64_t held_ms = window->length_ms;
+    const struct evb_window *window = &outbox->window;
     while (atomic_load(&window->events) > 0) {
         struct evb_item *item = oldest_in_window(outbox);
-        if (evb_window_age_ms(window, item) <= window->length_ms) {
-            if (atomic_load(&window->events) <= events && atomic_load(&window->bytes) <= bytes)
-                break;
-            held_ms = evb_clock_rough_ms() - item->accepted_ms;
-        }
+        if (evb_window_age_ms(window, item) <= window->length_ms)
+            break;
         note_discarded(outbox, item);
         evb_outbox_drop(outbox, item);
     }
-    if (window->replies.worked_ms != window->trimmed_ms || held_ms < window->length_ms)
-        atomic_store(&window->held_ms, held_ms < window->length_ms ? held_ms : window->length_ms);
+}
+
+static void displace_oldest(struct evb_outbox *outbox)
+{
+    struct evb_window *window = &outbox->window;
+    struct evb_item *item = oldest_in_window(outbox);
+    int64_t held_ms = evb_clock_rough_ms() - item->accepted_ms;
+    if (held_ms < window->length_ms) {
+        atomic_store(&window->held_ms, held_ms);
+        window->trimmed_ms = window->replies.worked_ms;
+    }
+
+    note_discarded(outbox, item);
+    evb_outbox_drop(outbox, item);
+}
+
+enum unit { EVENTS, BYTES };
+
+/* Returns the outbox whose window must shrink, or NULL. `backlog` is the room that is in use outside
+ * the windows. A window may exceed an equal share of the limit only while a quarter stays free: a
+ * window that is being resent cannot give its room to new events. */
+static inline struct evb_outbox *find_excess(struct evb_account *account, enum unit unit,
+                                             int64_t backlog)
+{
+    int64_t limit = unit == EVENTS ? account->max_events : account->max_bytes;
+    int64_t room =
+        limit - backlog - (unit == EVENTS ? account->window_events : account->window_bytes);
+    if (room >= limit / 4)
+        return NULL;
+
+    struct evb_outbox *largest = NULL;
+    int64_t threshold = room < 0 ? 0 : limit / account->outbox_count;
+    EVB_LIST_EACH(&account->outboxes, node) {
+        struct evb_outbox *each = evb_container(node, struct evb_outbox, node);
+        int64_t size = atomic_load(unit == EVENTS ? &each->window.events : &each->window.bytes);
+        if (size > threshold) {
+            threshold = size;
+            largest = each;
+        }
+    }
+    return largest;
+}
+
+static void fit_windows(struct evb_account *account)
+{
+    int64_t events = evb_account_events(account), bytes = evb_account_bytes(account);
+    struct evb_outbox *outbox;
+    while ((outbox = find_excess(account, EVENTS, events)))
+        displace_oldest(outbox);
+    while ((outbox = find_excess(account, BYTES, bytes)))
+        displace_oldest(outbox);
+}
+
+void evb_outbox_trim(struct evb_outbox *outbox)
+{
+    struct evb_window *window = &outbox->window;
+    drop_expired(outbox);
+    fit_windows(outbox->account);
+
+    if (window->replies.worked_ms != window->trimmed_ms) /* nothing was displaced */
+        atomic_store(&window->held_ms, window->length_ms);
     window->trimmed_ms = window->replies.worked_ms;
 }
 
@@ -420,9 +472,9 @@ void evb_outbox_take(struct evb_outbox *outbox, struct evb_item *item)
     outbox->has_new_follow_up |= evb_item_is_awaited(item);
     outbox->with_ttl += item->expires_ms != INT64_MAX;
     note_end(outbox, evb_outbox_end_ms(outbox, item));
-    if (atomic_load_explicit(&outbox->window.events, memory_order_relaxed))
-        evb_outbox_trim(outbox);
     struct evb_account *account = outbox->account;
+    if (account->window_events > 0)
+        evb_outbox_trim(outbox);
     while (account->full == EVB_FULL_DROP_OLDEST && evb_account_is_over(account) && evict(account))
         ;
     evb_account_check_water(outbox->account);

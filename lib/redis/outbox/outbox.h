@@ -148,7 +148,8 @@ enum evb_admission evb_outbox_admit(struct evb_outbox *outbox, size_t size);
 /* Both functions take ownership of the item. An EVB_ITEM_UNCHECKED item enters the window. */
 void evb_outbox_take(struct evb_outbox *outbox, struct evb_item *item);
 void evb_outbox_report(struct evb_outbox *outbox, struct evb_item *item); /* has its outcome */
-/* Drops expired events from the window, and then the oldest until the rest fits the free room. */
+/* Drops expired events from the window. Then shortens the largest of the account's windows until
+ * they all fit the free room. */
 void evb_outbox_trim(struct evb_outbox *outbox);
 /* Records in the outbox file where the window of all the account's outboxes begins. */
 void evb_outbox_save_window(struct evb_outbox *outbox);

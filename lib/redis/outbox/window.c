@@ -21,6 +21,17 @@ static int64_t time_ms(const struct evb_window *window, const struct evb_item *i
     return item->scripted ? window->writes.worked_ms : window->replies.worked_ms;
 }
 
+static inline void count_item(struct evb_window *window, const struct evb_item *item, int64_t sign)
+{
+    int64_t events = sign * evb_item_events(item), bytes = sign * (int64_t)item->size;
+    if (item->scripted && !item->transient)
+        window->stored += events;
+    atomic_fetch_add(&window->events, events);
+    atomic_fetch_add(&window->bytes, bytes);
+    window->account->window_events += events;
+    window->account->window_bytes += bytes;
+}
+
 void evb_window_hear(struct evb_window *window)
 {
     advance(&window->replies, evb_clock_rough_ms());
@@ -58,16 +69,10 @@ void evb_window_add(struct evb_window *window, struct evb_item *item)
         bool recent = evb_clock_rough_ms() - item->accepted_ms <= RECENT_MS;
         item->acked_ms = time_ms(window, item) - (recent ? -SILENT_MS : window->length_ms);
     }
-    if (item->scripted && !item->transient)
-        window->stored += evb_item_events(item);
-    atomic_fetch_add(&window->events, evb_item_events(item));
-    atomic_fetch_add(&window->bytes, (int64_t)item->size);
+    count_item(window, item, 1);
 }
 
 void evb_window_remove(struct evb_window *window, const struct evb_item *item)
 {
-    if (item->scripted && !item->transient)
-        window->stored -= evb_item_events(item);
-    atomic_fetch_sub(&window->events, evb_item_events(item));
-    atomic_fetch_sub(&window->bytes, (int64_t)item->size);
+    count_item(window, item, -1);
 }

@@ -7,6 +7,7 @@
  */
 #ifndef EVB_REDIS_WINDOW_H
 #define EVB_REDIS_WINDOW_H
+#include "redis/outbox/account.h"
 #include "redis/outbox/item.h"
 #include <stdatomic.h>
 
@@ -16,7 +17,9 @@ struct evb_window_clock {
 };
 
 struct evb_window {
-    int64_t length_ms; /* fixed after init; 0: nothing is kept */
+    /* fixed after init */
+    int64_t length_ms;           /* 0: nothing is kept */
+    struct evb_account *account; /* borrowed */
 
     /* loop only */
     struct evb_window_clock replies, writes;

@@ -46,23 +46,125 @@ START_TEST(refuses_for_all)
 }
 END_TEST
 
-/* What was acknowledged has its share of the room that is left. */
-START_TEST(shares_the_window)
+/* ---- the failover windows of twelve partitions; each test runs with both limits ---- */
+
+enum { PARTITIONS = 12, LIMIT = 120, SHARE = LIMIT / PARTITIONS, MOST = LIMIT * 3 / 4 };
+enum { SIZE = 100, WINDOW_MS = 60000 };
+
+static struct evb_outbox others[PARTITIONS - 1];
+static struct evb_outbox *const quiet = &others[0], *const busy = &others[1];
+
+static void open_partitions(bool limits_bytes)
 {
-    struct evb_item *next;
-    begin(EVB_FULL_REJECT, 10, 100000, 0);
-    open_second();
-    outbox.window.length_ms = second.window.length_ms = 60000;
-    for (int id = 1; id <= 8; id++) {
-        take_second(id);
-        ck_assert_uint_eq(evb_outbox_next(&second, &next, 1), 1);
-        ck_assert(evb_answer_ok(&second, 1));
+    begin(EVB_FULL_REJECT, limits_bytes ? 100000 : LIMIT, limits_bytes ? LIMIT * SIZE : 10000000,
+          0);
+    outbox.window.length_ms = WINDOW_MS;
+    memset(others, 0, sizeof others);
+    for (size_t i = 0; i < EVB_COUNT(others); i++) {
+        evb_outbox_init(&others[i], &account, &metrics);
+        others[i].window.length_ms = WINDOW_MS;
+        others[i].may_resend = true;
     }
-    evb_outbox_trim(&second);
-    ck_assert_int_eq(atomic_load(&second.window.events), 5);
-    evb_outbox_abandon(&second, EVBUS_ECLOSED);
+}
+
+static void close_partitions(void)
+{
+    for (size_t i = 0; i < EVB_COUNT(others); i++)
+        evb_outbox_abandon(&others[i], EVBUS_ECLOSED);
+    evb_outbox_abandon(&outbox, EVBUS_ECLOSED);
+    ck_assert_int_eq(account.window_events, 0);
+    ck_assert_int_eq(account.window_bytes, 0);
     story[0] = '\0';
     end("");
+}
+
+static void add_backlog(struct evb_outbox *to, int count)
+{
+    for (int i = 0; i < count; i++) {
+        ck_assert_int_eq(evb_outbox_admit(to, SIZE), EVB_ADMIT);
+        evb_outbox_take(to, item(0, SIZE));
+    }
+}
+
+static void add_acknowledged(struct evb_outbox *to, int count)
+{
+    for (int i = 0; i < count; i++) {
+        struct evb_item *next;
+        now_ms++;
+        add_backlog(to, 1);
+        ck_assert_uint_eq(evb_outbox_next(to, &next, 1), 1);
+        ck_assert(evb_answer_ok(to, 1));
+    }
+}
+
+static int64_t in_window(const struct evb_outbox *of)
+{
+    return atomic_load(&of->window.events);
+}
+
+START_TEST(a_busy_window_uses_most_of_the_outbox)
+{
+    open_partitions(_i);
+    add_acknowledged(busy, 2 * LIMIT);
+    ck_assert_int_eq(in_window(busy), MOST);
+    ck_assert_int_eq(atomic_load(&busy->window.held_ms), MOST);
+    close_partitions();
+}
+END_TEST
+
+START_TEST(the_largest_window_yields_first)
+{
+    open_partitions(_i);
+    add_acknowledged(busy, LIMIT);
+    add_acknowledged(quiet, 2 * SHARE);
+    add_acknowledged(&others[2], 2 * SHARE);
+    add_acknowledged(busy, LIMIT);
+
+    ck_assert_int_eq(in_window(quiet), 2 * SHARE);
+    ck_assert_int_eq(in_window(&others[2]), 2 * SHARE);
+    ck_assert_int_eq(in_window(busy), MOST - 4 * SHARE);
+    close_partitions();
+}
+END_TEST
+
+START_TEST(equal_windows_use_the_whole_outbox)
+{
+    open_partitions(_i);
+    for (size_t i = 0; i < EVB_COUNT(others); i++)
+        add_acknowledged(&others[i], LIMIT / 2);
+    add_acknowledged(&outbox, SHARE);
+
+    for (size_t i = 0; i < EVB_COUNT(others); i++)
+        ck_assert_int_eq(in_window(&others[i]), SHARE);
+    ck_assert_int_eq(in_window(&outbox), SHARE);
+    close_partitions();
+}
+END_TEST
+
+START_TEST(a_window_yields_to_another_partitions_backlog)
+{
+    open_partitions(_i);
+    add_acknowledged(busy, LIMIT);
+    evb_outbox_link_lost(busy);
+    for (int backlog = 1; backlog <= LIMIT; backlog++) {
+        add_backlog(quiet, 1);
+        ck_assert_int_le(backlog + in_window(busy), LIMIT);
+    }
+    close_partitions();
+}
+END_TEST
+
+START_TEST(a_resent_window_leaves_room_for_new_events_and_quiet_windows)
+{
+    open_partitions(_i);
+    add_acknowledged(quiet, SHARE);
+    add_acknowledged(busy, LIMIT);
+    evb_outbox_link_lost(busy);
+    ck_assert_int_eq(evb_outbox_check(busy, 0, true), MOST - SHARE);
+
+    add_backlog(&outbox, LIMIT - MOST);
+    ck_assert_int_eq(in_window(quiet), SHARE);
+    close_partitions();
 }
 END_TEST
 
@@ -73,7 +175,11 @@ int main(void)
     tcase_add_checked_fixture(tests, setup, NULL);
     tcase_add_test(tests, drops_the_oldest_of_all);
     tcase_add_test(tests, refuses_for_all);
-    tcase_add_test(tests, shares_the_window);
+    tcase_add_loop_test(tests, a_busy_window_uses_most_of_the_outbox, 0, 2);
+    tcase_add_loop_test(tests, the_largest_window_yields_first, 0, 2);
+    tcase_add_loop_test(tests, equal_windows_use_the_whole_outbox, 0, 2);
+    tcase_add_loop_test(tests, a_window_yields_to_another_partitions_backlog, 0, 2);
+    tcase_add_loop_test(tests, a_resent_window_leaves_room_for_new_events_and_quiet_windows, 0, 2);
     suite_add_tcase(suite, tests);
     return run(suite);
 }
