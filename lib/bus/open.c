@@ -399,6 +399,7 @@ static int open_redis(struct evb_partition *part)
                                      .login = login_settings(bus),
                                      .tls = tls_settings(bus),
                                      .cluster = bus->cluster,
+                                     .stamps = number(bus, EVB_CFG_CLUSTER_STAMP),
                                      .trunks = bus->sharded ? &bus->cluster->trunks : NULL,
                                      .rider = part->number,
                                      .all = part->all,

@@ -77,6 +77,9 @@ X(CLUSTER_SHARDING, "cluster.sharding", BOOL, NULL, 0, 0, "yes", false, "",
 X(CLUSTER_PATTERNS, "cluster.patterns", BOOL, NULL, 0, 0, "no", false, "",
   "allow pattern subscriptions in a sharded Cluster; a process that has one receives the events "
   "of all types")
+X(CLUSTER_STAMP, "cluster.stamp", BOOL, NULL, 0, 0, "no", false, "",
+  "with sharding, name the master in each stored event's message, and reject the late messages of "
+  "a replaced master. Do not set it behind a proxy or while 0.1.0 is running")
 
 X(TLS_ENABLED, "tls.enabled", BOOL, NULL, 0, 0, "no", false, "REDIS_SSL REDIS_TLS",
   "use TLS; rediss:// in redis.url does the same")

@@ -5,15 +5,14 @@
 
 void evb_scripts_init(struct evb_scripts *all, bool sharded)
 {
-    *all = (struct evb_scripts){.no_evalsha = false};
-    snprintf(all->head, sizeof all->head, "local publish, master = '%s'\n",
-             sharded ? "SPUBLISH" : "PUBLISH");
+    *all = (struct evb_scripts){.publish = sharded ? "SPUBLISH" : "PUBLISH"};
+    snprintf(all->head, sizeof all->head, "local publish, master = '%s'\n", all->publish);
 }
 
 void evb_scripts_name_master(struct evb_scripts *all, const char *id)
 {
-    snprintf(all->head, sizeof all->head, "local publish, master = 'PUBLISH', '%s%.*s\"}'\n",
-             EVB_MASTER_MEMBER, EVB_MASTER_LENGTH, id);
+    snprintf(all->head, sizeof all->head, "local publish, master = '%s', '%s%.*s\"}'\n",
+             all->publish, EVB_MASTER_MEMBER, EVB_MASTER_LENGTH, id);
     memset(all->digest, 0, sizeof all->digest);
 }
 

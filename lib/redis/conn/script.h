@@ -57,13 +57,14 @@ enum evb_script {
     EVB_SCRIPTS
 };
 
-/* In a Cluster without sharding, the message of a stored event ends with this member, whose value
- * is the beginning of its master's id. */
+/* In a Cluster without sharding or with cluster.stamp, the message of a stored event ends with this
+ * member, whose value is the beginning of its master's id. */
 #define EVB_MASTER_MEMBER ",\"evbusmaster\":\""
 enum { EVB_MASTER_LENGTH = 8 };
 
 struct evb_scripts {
-    char head[80]; /* the first line of each script; it defines `publish` */
+    const char *publish; /* the command */
+    char head[80];       /* the first line of each script; it defines `publish` */
     char digest[EVB_SCRIPTS][EVB_SHA1_TEXT]; /* "": not computed yet */
     bool no_evalsha; /* the server lacks EVALSHA; each call sends the text */
 };

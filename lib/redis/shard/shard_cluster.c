@@ -5,6 +5,9 @@
  * Redis ends sharded subscriptions when their slot moves. Ordinary ones stay, and receive what is
  * published on any node. Without sharding, a shard therefore sends a command with a key in every
  * heartbeat, and each stored event names the master that published it.
+ *
+ * A sharded message also goes to the master's replicas, and can reach one after its promotion. With
+ * cluster.stamp, sharded events therefore name their master too.
  */
 #include "redis/shard/shard.h"
 #include "config/config.h"
@@ -139,6 +142,15 @@ static const char *master_of(const struct evb_reply *range, int slot)
     return strspn(id, "0123456789abcdef") >= EVB_MASTER_LENGTH ? id : NULL;
 }
 
+static const char *explain_missing_id(const struct evb_redis *redis, const struct evb_reply *reply)
+{
+    if (reply->kind == EVB_REPLY_ERROR)
+        return reply->text;
+    if (is_unsharded(redis))
+        return "the node knows no master of its slot";
+    return "CLUSTER SLOTS has no node id for the master: behind a proxy, set cluster.stamp=no";
+}
+
 /* That master is the node itself, or the next command is answered with MOVED. */
 static void on_slots(const struct evb_reply *reply, void *user)
 {
@@ -149,9 +161,7 @@ static void on_slots(const struct evb_reply *reply, void *user)
     for (size_t i = 0; i < reply->count && !id; i++)
         id = master_of(reply->item[i], redis->target.seat.slot);
     if (!id) {
-        redis->proceed(redis, EVBUS_EAWAY,
-                       reply->kind == EVB_REPLY_ERROR ? reply->text
-                                                      : "the node knows no master of its slot");
+        redis->proceed(redis, EVBUS_EAWAY, explain_missing_id(redis, reply));
         return;
     }
     snprintf(redis->master, sizeof redis->master, "%.*s", EVB_MASTER_LENGTH, id);
@@ -167,7 +177,7 @@ bool evb_redis_knows_cluster(struct evb_redis *redis)
     if (!redis->set.cluster && strcmp(redis->server.mode, "cluster") != 0)
         return true;
     redis->cluster = EVB_CLUSTER_ASKED;
-    if (is_unsharded(redis))
+    if (is_unsharded(redis) || (redis->set.cluster && redis->set.stamps))
         evb_asks_send(&redis->asks, slots, on_slots, redis);
     if (redis->set.cluster)
         ask_partitions(redis);
@@ -225,7 +235,7 @@ bool evb_redis_accepts(const struct evb_redis *redis, struct evb_reply *payload)
     char *member = (char *)payload->text + payload->length - length;
     if (memcmp(member, head, sizeof head - 1) != 0 || memcmp(member + length - 2, "\"}", 2) != 0)
         return true;
-    bool is_own = !redis->master[0] || /* in the handshake, which ends with recovery */
+    bool is_own = !redis->master[0] || /* cluster.stamp=no, or recovery follows the handshake */
                   !memcmp(member + sizeof head - 1, redis->master, EVB_MASTER_LENGTH);
     member[0] = '}';
     member[1] = '\0';
