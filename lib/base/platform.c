@@ -365,21 +365,8 @@ bool evb_platform_barrier(void)
 
 /* ---- files ---- */
 
-#if EVB_LINUX
-
-int evb_platform_allocate(int fd, off_t length)
-{
-    int error = EINTR;
-    while (error == EINTR)
-        error = posix_fallocate(fd, 0, length);
-    return error;
-}
-
-#else
-
-/* macOS has no posix_fallocate(2), and ZFS refuses it. So this writes zeros after the file's end,
- * and fills any holes by writing back what it reads. */
-int evb_platform_allocate(int fd, off_t length)
+/* Writes zeros after the file's end, and fills any holes by writing back what it reads. */
+static int allocate_by_writing(int fd, off_t length)
 {
     enum { STAT_BLOCK = 512 };
     char chunk[16384];
@@ -401,7 +388,19 @@ int evb_platform_allocate(int fd, off_t length)
     return 0;
 }
 
+/* macOS has no posix_fallocate(2), and FreeBSD's ZFS refuses it. Where a file system of Linux lacks
+ * it, glibc emulates it but musl does not. */
+int evb_platform_allocate(int fd, off_t length)
+{
+#if EVB_LINUX
+    int error = EINTR;
+    while (error == EINTR)
+        error = posix_fallocate(fd, 0, length);
+    if (error != EOPNOTSUPP)
+        return error;
 #endif
+    return allocate_by_writing(fd, length);
+}
 
 #ifdef __APPLE__
 

@@ -4,6 +4,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
+#include <sys/ioctl.h>
 #if EVB_LINUX
 #include <sys/epoll.h>
 #endif
@@ -25,6 +26,19 @@ void evb_fd_limit_unsent(int fd, int bytes)
 #else
     (void)fd, (void)bytes;
 #endif
+}
+
+int evb_fd_unacknowledged(int fd)
+{
+    int bytes = 0;
+#if defined(__APPLE__)
+    int rc = getsockopt(fd, SOL_SOCKET, SO_NWRITE, &bytes, &(socklen_t){sizeof bytes});
+#elif defined(__FreeBSD__)
+    int rc = ioctl(fd, FIONWRITE, &bytes);
+#else
+    int rc = ioctl(fd, TIOCOUTQ, &bytes);
+#endif
+    return rc == 0 ? bytes : -1;
 }
 
 int evb_fd_reopen_nonblocking(int fd)

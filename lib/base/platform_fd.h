@@ -138,6 +138,10 @@ void evb_fd_acknowledge_quickly(int fd);
 /* Limits the bytes that TCP accepts before it can send them, where the system has that option. */
 void evb_fd_limit_unsent(int fd, int bytes);
 
+/* The bytes written to a socket that the peer's host has not acknowledged. -1: the system cannot
+ * tell, as with gVisor. */
+int evb_fd_unacknowledged(int fd);
+
 /* Opens a pipe or terminal again for nonblocking writes, leaving the flags of `fd` unchanged.
  * -1: the system or the permissions do not allow that. */
 int evb_fd_reopen_nonblocking(int fd);

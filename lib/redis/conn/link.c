@@ -2,7 +2,7 @@
 #include "redis/conn/link.h"
 #include "base/clock.h"
 #include "base/err.h"
-#include "base/platform.h"
+#include "base/platform_fd.h"
 #include "redis/conn/intake.h"
 #include <errno.h>
 #include <evbus.h>
@@ -10,7 +10,6 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -401,10 +400,10 @@ int64_t evb_link_receiving_us(const struct evb_link *link)
 
 uint64_t evb_link_delivered(const struct evb_link *link)
 {
-    int waiting = 0;
     if (link->door)
         return link->door->delivered(link);
-    if (link->stage != EVB_LINK_UP || ioctl(link->io.fd, TIOCOUTQ, &waiting) != 0)
+    int waiting = link->stage == EVB_LINK_UP ? evb_fd_unacknowledged(link->io.fd) : -1;
+    if (waiting < 0)
         return 0;
     return link->written > (uint64_t)waiting ? link->written - (uint64_t)waiting : 0;
 }

@@ -90,6 +90,30 @@ START_TEST(never_ready_is_neither_readable_nor_writable)
 }
 END_TEST
 
+START_TEST(counts_unacknowledged_bytes)
+{
+    int fds[2];
+    ck_assert_int_eq(evb_fd_socket_pair(fds), 0);
+    ck_assert_int_eq(evb_fd_unacknowledged(fds[0]), 0);
+    ck_assert_int_eq(write(fds[0], "data", 4), 4);
+    ck_assert_int_ge(evb_fd_unacknowledged(fds[0]), 4);
+
+    close(fds[0]);
+    close(fds[1]);
+    ck_assert_int_eq(evb_fd_unacknowledged(fds[0]), -1);
+}
+END_TEST
+
+static bool lacks_fallocate;
+
+/* Replaces the C library's function with one that, like musl's, does not emulate the call. */
+int posix_fallocate(int fd, off_t offset, off_t length)
+{
+    if (lacks_fallocate)
+        return EOPNOTSUPP;
+    return fallocate(fd, 0, offset, length) == 0 ? 0 : errno;
+}
+
 START_TEST(allocation_keeps_data_and_fills_holes)
 {
     enum { MARK_AT = 200000, LENGTH = 300001 };
@@ -97,6 +121,7 @@ START_TEST(allocation_keeps_data_and_fills_holes)
     struct stat facts;
     int fd = mkstemp(path);
     unlink(path);
+    lacks_fallocate = _i == 1;
     ck_assert_int_eq(pwrite(fd, "mark", 4, MARK_AT), 4);
     ck_assert_int_eq(evb_platform_allocate(fd, LENGTH), 0);
     ck_assert_int_eq(evb_platform_allocate(fd, 10), 0); /* never shortens */
@@ -120,6 +145,7 @@ int main(void)
     tcase_add_test(tests, sockets_do_not_block_or_survive_exec);
     tcase_add_test(tests, one_drain_takes_any_number_of_wake_ups);
     tcase_add_test(tests, never_ready_is_neither_readable_nor_writable);
-    tcase_add_test(tests, allocation_keeps_data_and_fills_holes);
+    tcase_add_test(tests, counts_unacknowledged_bytes);
+    tcase_add_loop_test(tests, allocation_keeps_data_and_fills_holes, 0, 2);
     return unit_run(suite);
 }
