@@ -62,6 +62,7 @@ platform_calls_in_one_place() {
     calls+='|pthread_cond(attr_setclock|_timedwait)|sched_[gs]etaffinity|sem_[a-z]+|signalfd|sig(timedwait|waitinfo)'
     calls+='|strchrnul|strerror_l|syscall|timerfd_[a-z]+'
     local names='CLOCK_(BOOTTIME|[A-Z]+_COARSE)|program_invocation_[a-z_]+|SOCK_(CLOEXEC|NONBLOCK)|st_[acm]tim|TCP_QUICKACK'
+    names+='|TIOCOUTQ'
     ! grep -n '' "${files[@]}" | sed -E '/^lib\/base\/platform/d; /^[^:]+:[0-9]+: *\*( |$)/d; s,/\*.*,,' |
         grep -E "\\b($calls)\\(|\\b($names)\\b|\"/proc/|<linux/|__linux__|__APPLE__"
 }
@@ -79,16 +80,16 @@ features_use_access() {
     ! grep -rnE '(^|[^_[:alnum:]]|>)redis->|part(s\[[^]]*\])?->redis\.' lib/features
 }
 
-# Packages link the programs with libevbus.so. Their own copies of plain_text.o and secret.o must stand alone.
+# Packages link the programs with libevbus.so. Their own copies of these objects must stand alone.
 programs_use_public_api() {
-    local private='\b(evb|EVB)_\w+' folders
+    local private='\b(evb|EVB)_\w+' folders copies=(lib/base/{plain_text,secret} lib/redis/conn/ca_paths)
     folders=$(basename -a lib/*/ | paste -sd '|')
     ! {
         grep -rnE --include='*.[ch]' "^#include [\"<](.*/lib/|($folders)/)" examples/tools examples/*.c |
-            grep -vE '^examples/tools/.*/(plain_text|secret)\.h"$'
+            grep -vE '^examples/tools/.*/(plain_text|secret|ca_paths)\.h"$'
         grep -rnoE --include='*.[ch]' "$private" examples/tools examples/*.c |
-            grep -vwFf <(grep -ohE "$private" lib/base/{plain_text,secret}.h)
-        nm -u "$B"/lib/base/{plain_text,secret}.o | grep ' evb'
+            grep -vwFf <(grep -ohE "$private" "${copies[@]/%/.h}")
+        (cd "$B" && nm -u "${copies[@]/%/.o}") | grep ' evb'
     } | grep .
 }
 

@@ -132,9 +132,14 @@ static size_t name_length(const char *name)
     return length - (length > 1 && name[length - 1] == '.');
 }
 
+static const struct evb_io *io_of(SSL *ssl)
+{
+    return evb_container(BIO_get_data(SSL_get_rbio(ssl)), struct evb_io, fd);
+}
+
 static bool matches_alias(SSL *ssl, X509_STORE_CTX *store)
 {
-    const struct evb_io *io = evb_container(BIO_get_data(SSL_get_rbio(ssl)), struct evb_io, fd);
+    const struct evb_io *io = io_of(ssl);
     int error = X509_STORE_CTX_get_error(store);
     if ((error != X509_V_ERR_HOSTNAME_MISMATCH && error != X509_V_ERR_IP_ADDRESS_MISMATCH) ||
         !io->names || !io->names->alias[0])
@@ -171,6 +176,8 @@ static bool lacks_alt_name(SSL *ssl)
 static const char *verdict_remedy(SSL *ssl)
 {
     long verdict = SSL_get_verify_result(ssl);
+    if (io_of(ssl)->lacks_cas)
+        return "this system has no trusted CAs: install ca-certificates, or set tls.ca.file";
     if ((verdict == X509_V_ERR_HOSTNAME_MISMATCH || verdict == X509_V_ERR_IP_ADDRESS_MISMATCH) &&
         lacks_alt_name(ssl))
         return "it has no subjectAltName: reissue it with one, or set tls.verify=ca if its CA is "
@@ -380,6 +387,7 @@ static int attach(const struct evb_tls *tls, struct evb_io *io)
     SSL_set_bio(ssl, bio, bio);
     SSL_set_connect_state(ssl);
     io->ssl = ssl;
+    io->lacks_cas = tls->lacks_cas;
     return 0;
 }
 

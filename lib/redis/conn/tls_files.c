@@ -4,17 +4,14 @@
 #include "base/ending.h"
 #include "base/err.h"
 #include "base/platform.h"
+#include "redis/conn/ca_paths.h"
 #include "redis/conn/tls_library.h"
 #include "redis/conn/tls_pem.h"
-#include <dirent.h>
 #include <errno.h>
 #include <evbus.h>
-#include <fcntl.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
 #define SYSTEM_TRUST "the system's trusted certificates"
@@ -48,29 +45,27 @@ static int find_bundle(struct evb_tls *tls)
     const struct evb_tls_settings *set = &tls->set;
     if (tls->bundle || set->ca_file[0] || set->ca_dir[0] || set->verify == EVB_TLS_NONE)
         return 0;
-    const char *path = OPENSSL_issetugid() ? NULL : getenv(X509_get_default_cert_file_env());
-    tls->bundle = evb_strdup(path ? path : X509_get_default_cert_file());
+    tls->bundle = evb_strdup(evb_ca_default_bundle());
+    tls->may_fall_back = !evb_ca_is_named();
+    tls->lacks_cas = true;
     return tls->bundle ? 0 : evb_fail_memory();
 }
 
-/* OpenSSL reads a directory's certificates only when it needs them, and ignores errors. Returns
- * the errno of one that cannot be read, ENOENT if there is none, or 0. */
-static int check_directory(const char *path)
+/* OpenSSL's own bundle replaces the fallback when it appears. The reverse never happens: a file
+ * that vanishes must not make the bus trust other CAs. */
+static void choose_fallback(struct evb_tls *tls)
 {
-    DIR *folder = opendir(path);
-    if (!folder)
-        return errno;
-    int error = ENOENT;
-    for (const struct dirent *entry; (!error || error == ENOENT) && (entry = readdir(folder));) {
-        if (strspn(entry->d_name, "0123456789abcdef") != 8 || entry->d_name[8] != '.')
-            continue;
-        if (faccessat(dirfd(folder), entry->d_name, R_OK, AT_EACCESS) == 0)
-            error = 0;
-        else if (errno != ENOENT)
-            error = errno;
-    }
-    closedir(folder);
-    return error;
+    if (tls->lacks_cas && tls->may_fall_back)
+        tls->fallback = evb_ca_fallback_bundle();
+    else if (tls->fallback && evb_ca_has_bundle(tls->bundle))
+        tls->fallback = NULL;
+}
+
+static const char *ca_file_path(const struct evb_tls *tls)
+{
+    if (tls->fallback)
+        return tls->fallback;
+    return tls->bundle ? tls->bundle : tls->set.ca_file;
 }
 
 /* A system may have only a directory, so at first the bundle is optional. */
@@ -84,7 +79,7 @@ static int read_trust(const struct evb_tls *tls, struct evb_pem *ca)
     const struct evb_tls_settings *set = &tls->set;
     int rc = 0;
     if (tls->bundle)
-        rc = read_file(tls, &tls->trust.seen[0], ca, SYSTEM_TRUST, tls->bundle);
+        rc = read_file(tls, &tls->trust.seen[0], ca, SYSTEM_TRUST, ca_file_path(tls));
     else if (set->ca_file[0])
         rc = read_file(tls, &tls->trust.seen[0], ca, "tls.ca.file", set->ca_file);
     if (rc == EVBUS_ETLS && !needs_ca_file(tls))
@@ -93,18 +88,21 @@ static int read_trust(const struct evb_tls *tls, struct evb_pem *ca)
         return rc;
     if (access(set->ca_dir, R_OK | X_OK) != 0)
         return evb_fail(EVBUS_ETLS, "tls.ca.dir: %s: %s", set->ca_dir, evb_errno_text(errno));
-    int error = tls->context ? check_directory(set->ca_dir) : 0;
+    int error = tls->context ? evb_ca_check_directory(set->ca_dir) : 0;
     if (error && !(error == ENOENT && set->ca_file[0]))
         return evb_fail(EVBUS_ETLS, "tls.ca.dir: %s: cannot read its certificates: %s", set->ca_dir,
                         evb_errno_text(error));
     return 0;
 }
 
-static int load_trust(SSL_CTX *context, const struct evb_tls *tls, const struct evb_pem *ca)
+static int load_trust(SSL_CTX *context, struct evb_tls *tls, const struct evb_pem *ca)
 {
     int rc = ca->bytes ? evb_pem_use_trust(ca, context) : 0;
     if (rc != 0 && needs_ca_file(tls))
         return rc;
+    if (ca->bytes && rc == 0)
+        tls->lacks_cas = false;
+
     if (tls->bundle && (SSL_CTX_set_default_verify_dir(context) != 1 ||
                         SSL_CTX_set_default_verify_store(context) != 1))
         return evb_fail_memory();
@@ -167,13 +165,29 @@ static void look(const struct evb_tls *tls, struct evb_tls_watch *watch, const c
     }
 }
 
+/* The usual cause is a configuration that asks for a missing provider, such as FIPS. */
+static int fail_without_context(void)
+{
+    unsigned long cause = ERR_peek_error();
+    if (errno == ENOMEM || ERR_GET_REASON(cause) == ERR_R_MALLOC_FAILURE)
+        return evb_fail_memory();
+
+    const char *reason = cause ? ERR_reason_error_string(cause) : NULL;
+    return evb_fail(EVBUS_ETLS,
+                    "OpenSSL cannot set up TLS: %s (check its configuration: the file in "
+                    "OPENSSL_CONF, or else openssl.cnf)",
+                    reason ? reason : "initialization failed");
+}
+
 static int replace_context(struct evb_tls *tls, evb_tls_context_fn make, int parts,
                            const struct contents *files)
 {
     if (!evb_tls_enter())
         return evb_fail(EVBUS_ETLS, EVB_TLS_GONE);
+
+    errno = 0;
     SSL_CTX *context = make(&tls->set);
-    int rc = context ? 0 : evb_fail_memory();
+    int rc = context ? 0 : fail_without_context();
     if (rc == 0)
         rc = parts & NEW_TRUST ? load_trust(context, tls, &files->ca) : copy_trust(context, tls);
     if (rc == 0)
@@ -226,12 +240,18 @@ int evb_tls_files_load(struct evb_tls *tls, evb_tls_context_fn make, struct evb_
     int rc = find_bundle(tls);
     if (rc != 0)
         return rc;
-    look(tls, &tls->trust, tls->bundle ? tls->bundle : tls->set.ca_file, tls->set.ca_dir);
+
+    choose_fallback(tls);
+    look(tls, &tls->trust, ca_file_path(tls), tls->set.ca_dir);
     look(tls, &tls->own, tls->set.cert_file, tls->set.key_file);
     if (tls->context) {
         reload(tls, make, log);
-        return 0;
+    } else {
+        tls->trust.due = tls->own.due = false;
+        rc = rebuild(tls, make, NEW_TRUST | NEW_CERT | NEW_KEY);
     }
-    tls->trust.due = tls->own.due = false;
-    return rebuild(tls, make, NEW_TRUST | NEW_CERT | NEW_KEY);
+
+    if (tls->lacks_cas && evb_ca_has_default_directory())
+        tls->lacks_cas = false;
+    return rc;
 }

@@ -29,12 +29,15 @@ struct evb_tls_watch { /* two files that are loaded together */
 struct evb_tls {                 /* starts zeroed, except for `set` */
     struct evb_tls_settings set; /* fixed after init */
     struct ssl_ctx_st *context;  /* owned; NULL: not loaded */
-    char *bundle;                /* owned: the path of the system's CA bundle; NULL: not used */
+    char *bundle;                /* owned: the path of OpenSSL's CA bundle; NULL: not used */
+    const char *fallback;        /* the distribution's bundle that stands in for it, or NULL */
+    bool may_fall_back;          /* no setting or variable names the CAs */
+    bool lacks_cas;              /* it needs the system's CAs, and has not found any yet */
     struct evb_tls_watch trust;  /* the CA file or bundle, and the CA directory */
     struct evb_tls_watch own;    /* the certificate and its key */
 };
 
-/* Makes a context without certificates, inside the gate of ending.h. NULL: no memory. */
+/* Makes a context without certificates, inside the gate of ending.h. NULL: OpenSSL failed. */
 typedef struct ssl_ctx_st *(*evb_tls_context_fn)(const struct evb_tls_settings *set);
 
 /* Sets or replaces tls->context. Only the first call can fail, with EVBUS_ETLS or EVBUS_ENOMEM and

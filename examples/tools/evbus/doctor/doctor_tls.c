@@ -1,4 +1,5 @@
 /* doctor_tls.c - TLS to a server: its certificate, and how long that is valid. Main thread. */
+#include "../../../../lib/redis/conn/ca_paths.h"
 #include "doctor.h"
 #include <errno.h>
 #include <openssl/err.h>
@@ -64,6 +65,27 @@ static int on_verdict(int fine, X509_STORE_CTX *store)
 
 /* ---- the settings ---- */
 
+static const char *fallback_bundle(void)
+{
+    return evb_ca_is_named() ? NULL : evb_ca_fallback_bundle();
+}
+
+static bool lacks_cas(const struct doctor *doctor)
+{
+    return !doctor_text(doctor, "tls.ca.file")[0] && !doctor_text(doctor, "tls.ca.dir")[0] &&
+           !evb_ca_has_bundle(evb_ca_default_bundle()) && !evb_ca_has_default_directory() &&
+           !fallback_bundle();
+}
+
+/* As for a bus, a damaged bundle is not an error of the settings. */
+static bool load_system_cas(SSL_CTX *context)
+{
+    const char *fallback = fallback_bundle();
+    if (fallback)
+        SSL_CTX_load_verify_file(context, fallback);
+    return SSL_CTX_set_default_verify_paths(context) == 1;
+}
+
 static bool load_files(struct doctor *doctor, SSL_CTX *context)
 {
     const char *file = doctor_text(doctor, "tls.ca.file"),
@@ -74,7 +96,7 @@ static bool load_files(struct doctor *doctor, SSL_CTX *context)
         return false;
     if (folder[0] && SSL_CTX_load_verify_dir(context, folder) != 1)
         return false;
-    if (!file[0] && !folder[0] && SSL_CTX_set_default_verify_paths(context) != 1)
+    if (!file[0] && !folder[0] && !load_system_cas(context))
         return false;
     return !cert[0] ||
            (SSL_CTX_use_certificate_chain_file(context, cert) == 1 &&
@@ -191,6 +213,11 @@ static bool judge(struct doctor *doctor, SSL *ssl, const struct inspection *foun
             "and all events\nSet tls.verify=full, and tls.ca.file to the issuer's certificate",
             SSL_get_version(ssl));
         return true;
+    }
+    if (found->count > 0 && lacks_cas(doctor)) {
+        doctor_say(doctor, "tls", DOCTOR_REFUSED,
+                   "this system has no trusted CAs\nInstall ca-certificates, or set tls.ca.file");
+        return false;
     }
     for (int i = 0; i < found->count; i++)
         say_verdict(doctor, ssl, found->codes[i], name);

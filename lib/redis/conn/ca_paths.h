@@ -1,0 +1,25 @@
+/*
+ * ca_paths.h - where the system keeps its trusted CAs. OpenSSL knows only the paths of the system
+ * that built it, which a small image or another distribution lacks. `evbus doctor` links this file
+ * too, so it uses nothing else of the library. Any thread.
+ */
+#ifndef EVB_REDIS_CA_PATHS_H
+#define EVB_REDIS_CA_PATHS_H
+#include <stdbool.h>
+
+/* OpenSSL reads a directory's certificates only when it needs them, and ignores errors. Returns
+ * the errno of one that cannot be read, ENOENT if there is none, or 0. */
+int evb_ca_check_directory(const char *path);
+/* False if the file is missing or empty. */
+bool evb_ca_has_bundle(const char *path);
+
+/* SSL_CERT_FILE, or else OpenSSL's own path. Valid until the environment changes. */
+const char *evb_ca_default_bundle(void);
+/* Whether SSL_CERT_DIR names a directory, or OpenSSL's own has certificates. */
+bool evb_ca_has_default_directory(void);
+/* Whether SSL_CERT_FILE or SSL_CERT_DIR names the CAs, which rules out the fallback. */
+bool evb_ca_is_named(void);
+/* A distribution's bundle, as a static string. NULL: there is none, or the defaults have CAs. */
+const char *evb_ca_fallback_bundle(void);
+
+#endif
