@@ -17,26 +17,36 @@ _INSTALLED = "/usr/local/lib/libevbus.0.dylib" if sys.platform == "darwin" else 
 
 
 def _remedy() -> str:
-    remedy = "Install libevbus {}.{}.{} or later, or set EVBUS_LIBRARY to its path.".format(*_OLDEST)
+    remedy = "Install libevbus {}.{}.{} or later ".format(*_OLDEST)
+    remedy += '(in its source tree: make deps-build, make install, ldconfig), or set EVBUS_LIBRARY to its path.'
     if os.path.exists(_WHY_NOT_CARRIED):
         with open(_WHY_NOT_CARRIED, encoding="utf-8") as note:
             remedy += "\n" + note.read().strip()
     return remedy
 
 
+def _candidates() -> list[str]:
+    named = os.environ.get("EVBUS_LIBRARY")
+    if named:
+        return [named]
+    return [_CARRIED, _INSTALLED] if os.path.exists(_CARRIED) else [_INSTALLED]
+
+
 def load() -> ctypes.CDLL:
     """Raises ImportError if the library is missing or too old."""
-    path = os.environ.get("EVBUS_LIBRARY") or (_CARRIED if os.path.exists(_CARRIED) else _INSTALLED)
-    try:
-        library = ctypes.CDLL(path)
-        version = tuple(library["evbus_version_number"]().to_bytes(3, "big"))
-    except (OSError, AttributeError) as problem:
-        remedy = _remedy()
-        if path == _CARRIED:
-            remedy = "The library in this package needs OpenSSL 3 and the C library that it was built for. "
-            remedy += "Install OpenSSL 3, or build the package on this system."
-        raise ImportError(f"libevbus: {path} cannot be loaded: {problem}. {remedy}") from None
-    if version < _OLDEST:
+    problems = []
+    for path in _candidates():
+        try:
+            library = ctypes.CDLL(path)
+            version = tuple(library["evbus_version_number"]().to_bytes(3, "big"))
+        except (OSError, AttributeError) as problem:
+            hint = " (install OpenSSL 3)" if "libssl.so.3" in str(problem) else ""
+            problems.append(f"{path} cannot be loaded: {problem}{hint}.")
+            continue
+
+        if version >= _OLDEST:
+            return library
         found = ".".join(map(str, version))
-        raise ImportError(f"libevbus: {path} is version {found}, which is too old for this package. {_remedy()}")
-    return library
+        problems.append(f"{path} is version {found}, which is too old for this package.")
+
+    raise ImportError(" ".join(["libevbus:", *problems, _remedy()]))
