@@ -27,7 +27,7 @@ jobs:
         with:
           fetch-depth: 0 # the compatibility tests build earlier releases
           persist-credentials: false
-      - name: Install micromamba, for the servers, libraries and cross compiler that Debian lacks
+      - name: Install micromamba, for the servers, libraries and tools that Debian lacks
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
@@ -36,5 +36,11 @@ jobs:
           STAGES: ${{ inputs.stages }}
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          ./pkgconfig/install-deps.sh --all --packages
+          ./pkgconfig/install-deps.sh --all --packages --portable
           make check-release
+      - name: Keep the portable packages
+        uses: actions/upload-artifact@v4
+        with:
+          name: portable-packages
+          path: build/packages/portable/
+          if-no-files-found: ${{ inputs.stages && 'ignore' || 'error' }}

@@ -3,7 +3,10 @@
 In a checkout of libevbus, the C library is compiled and goes into the wheel. If that is not possible, or with
 `pip install --config-settings library=installed`, the package uses the installed library.
 
-`make wheel` runs this file: build_wheel.py FOLDER_WITH_THE_LIBRARY OUTPUT_FOLDER
+`make wheel` and `make portable-packages` run this file:
+
+    build_wheel.py FOLDER_WITH_THE_LIBRARY OUTPUT_FOLDER [PLATFORM_TAG]
+    build_wheel.py --sdist OUTPUT_FOLDER
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from __future__ import annotations
 import base64
 import ctypes
 import hashlib
+import io
 import os
 import re
 import subprocess
@@ -18,12 +22,15 @@ import sys
 import sysconfig
 import tarfile
 import tempfile
+import time
 import zipfile
 from pathlib import Path
 from typing import Dict, Mapping, Optional
 
 HERE = Path(__file__).resolve().parent
 TOP = HERE.parent.parent
+# An sdist has its own licence file. A plain copy of this folder has none.
+LICENCE = HERE / "LICENSE" if (HERE / "LICENSE").exists() else TOP / "COPYING"
 SOURCES = [*sorted(HERE.glob("evbus/**/*.py")), HERE / "evbus/py.typed", HERE / "pytest_evbus.py"]
 PROJECT = dict(re.findall(r'^([\w-]+) = "(.*)"$', (HERE / "pyproject.toml").read_text(), re.MULTILINE))
 NAME = "{name}-{version}".format(**PROJECT)
@@ -60,6 +67,8 @@ def _pack(folder: str, files: Files, platform: str = "any") -> str:
     files[f"{NAME}.dist-info/METADATA"] = METADATA
     files[f"{NAME}.dist-info/WHEEL"] = description.encode()
     files[f"{NAME}.dist-info/entry_points.txt"] = b"[pytest11]\nevbus = pytest_evbus\n"
+    if LICENCE.exists():
+        files[f"{NAME}.dist-info/LICENSE"] = LICENCE.read_bytes()
     record = f"{NAME}.dist-info/RECORD"
     lines = []
     for name, content in files.items():
@@ -77,15 +86,18 @@ def _sources() -> Files:
     return {str(path.relative_to(HERE)): path.read_bytes() for path in SOURCES}
 
 
-def _pack_with_library(folder: str, libs: Path) -> str:
+def _native_platform(libs: Path) -> str:
     try:
         ctypes.CDLL(str(libs.resolve() / "libevbus.so"))  # proves that PLATFORM is the library's, too
     except OSError as problem:
         raise NotBuilt(f"this Python cannot load the compiled library: {problem}") from None
+    return PLATFORM
+
+
+def _pack_with_library(folder: str, libs: Path, platform: Optional[str] = None) -> str:
     paths = sorted(filter(Path.is_file, libs.rglob("*")))
     files = {f"evbus/libs/{path.relative_to(libs)}": path.read_bytes() for path in paths}
-    files[f"{NAME}.dist-info/LICENSE"] = (TOP / "COPYING").read_bytes()
-    return _pack(folder, {**_sources(), **files}, PLATFORM)
+    return _pack(folder, {**_sources(), **files}, platform or _native_platform(libs))
 
 
 def _make(build: str, *variables: str) -> None:
@@ -106,7 +118,7 @@ def _compile(build: str) -> str:
     if not PLATFORM.startswith("linux"):
         raise NotBuilt("a package can carry the library only on Linux")
     if not (TOP / "pkgconfig/carried.mk").exists():
-        raise NotBuilt("the C source is not there, because this is not a checkout of libevbus")
+        raise NotBuilt("pip used the source package, which has no C source, instead of a wheel or a checkout")
     try:
         _make(build)
         return "with hiredis and libevent"
@@ -147,12 +159,24 @@ def build_editable(folder: str, settings: Settings = None, metadata: Optional[st
 
 
 def build_sdist(folder: str, settings: Settings = None) -> str:
+    files = {name: (HERE / name).read_bytes() for name in ("pyproject.toml", "README.md", "build_wheel.py")}
+    files["PKG-INFO"] = METADATA
+    if LICENCE.exists():
+        files["LICENSE"] = LICENCE.read_bytes()
+
     source = f"{NAME}.tar.gz"
     with tarfile.open(Path(folder, source), "w:gz") as archive:
-        for path in [*SOURCES, *map(HERE.joinpath, ("pyproject.toml", "README.md", "build_wheel.py"))]:
-            archive.add(path, f"{NAME}/{path.relative_to(HERE)}")
+        for name, content in {**_sources(), **files}.items():
+            entry = tarfile.TarInfo(f"{NAME}/{name}")
+            entry.size = len(content)
+            entry.mtime = int(time.time())
+            archive.addfile(entry, io.BytesIO(content))
     return source
 
 
 if __name__ == "__main__":
-    print(Path(sys.argv[2], _pack_with_library(sys.argv[2], Path(sys.argv[1]))))
+    output = sys.argv[2]
+    if sys.argv[1] == "--sdist":
+        print(Path(output, build_sdist(output)))
+    else:
+        print(Path(output, _pack_with_library(output, Path(sys.argv[1]), *sys.argv[3:])))

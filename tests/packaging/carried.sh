@@ -3,15 +3,7 @@
 # READMEs run in a chroot that has only the interpreters and OpenSSL; with all, also in a minimal Debian, where pip and
 # npm install the packages. The chroots need root. Called by `make check-carried`, which sets B and VERSION.
 set -uo pipefail
-B=$(realpath "${B:-build}")
-. tests/harness/check.sh
-. tests/harness/servers.sh
-. tests/packaging/chroot.sh
-unset "${!EVBUS_@}" "${!REDIS_@}" LD_LIBRARY_PATH PYTHONPATH MAKEFLAGS MFLAGS MAKELEVEL MAKEOVERRIDES
-export PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_NO_CACHE_DIR=1 PYTHONDONTWRITEBYTECODE=1
-work=$(mktemp -d) || exit 1
-trap 'kill $(jobs -p) 2>/dev/null; wait; rm -rf --one-file-system "$work"' EXIT
-trap 'exit 130' INT TERM
+. tests/packaging/carried/setup.sh
 
 wheel=$B/packages/evbus-$VERSION-py3-none-linux_$(uname -m).whl
 tarball=$B/packages/evbus-$VERSION.tgz
@@ -19,28 +11,9 @@ library=$B/carried/libs/libevbus.so
 app=$work/app
 impostor=$work/impostor/libevbus.so.0
 
-program() { # program FOLDER LANGUAGE: the first one in the README
-    awk -v begin="\`\`\`$2" 'on && /^```/ { exit } on; $0 == begin { on = 1 }' "examples/$1/README.md"
-}
-
-says() { # says PATTERN COMMAND...: and succeeds
-    local output
-    output=$("${@:2}" 2>&1) && grep -qE "$1" <<<"$output" || ! echo "$output"
-}
-
-fails_with() { # fails_with PATTERN COMMAND...
-    local output
-    ! output=$("${@:2}" 2>&1) && grep -qzE "$1" <<<"$output" || ! echo "$output"
-}
-
-says_hello() { says '^task.created 7$' "$@"; }
-
-npm_install() { npm install --no-audit --no-fund --loglevel=error --prefix "$@"; }
-
-pip_install() { python3 -m pip install --target "$@"; }
-
 install_both() {
-    mkdir -p "$app" "${impostor%/*}" && program python python >"$app/hello.py" && program node js >"$app/hello.mjs" &&
+    mkdir -p "$app" "${impostor%/*}" && program examples/python/README.md python >"$app/hello.py" &&
+        program examples/node/README.md js >"$app/hello.mjs" &&
         "${CC:-cc}" -shared -fPIC -o "$impostor" tests/packaging/carried/impostor.c &&
         pip_install "$app" "$wheel" && npm_install "$app" "$tarball"
 }
@@ -53,8 +26,6 @@ has_licences() {
     done
     cmp COPYING "$app/evbus-$VERSION.dist-info/LICENSE" && cmp COPYING "$app/node_modules/evbus/LICENSE"
 }
-
-exports() { nm -D --defined-only --format=just-symbols "$1"; }
 
 # It also runs on systems with an older glibc, unless the ordinary library does not.
 needs_little() {
@@ -81,26 +52,6 @@ reach_redis_with_tls() {
     local settings=(EVBUS_REDIS_URL="rediss://127.0.0.1:$port" EVBUS_TLS_CA_FILE="$work/tls.crt")
     both_say_hello "${settings[@]}" "$@" &&
         diff <(echo 2) <(env "${settings[@]}" "$B/evbus" history -W 30s | grep -c task.created)
-}
-
-start_redis() {
-    port=$(free_ports 1)
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test \
-        -addext subjectAltName=IP:127.0.0.1 -keyout "$work/tls.key" -out "$work/tls.crt" 2>/dev/null
-    redis-server --bind 127.0.0.1 --port 0 --tls-port "$port" --tls-cert-file "$work/tls.crt" --tls-key-file "$work/tls.key" \
-        --tls-auth-clients no --dir "$work" --save '' >"$work/redis.log" &
-    # shellcheck disable=SC2016
-    timeout 60 sh -c 'until grep -q "Ready to accept" "$0"; do sleep 0.1; done' "$work/redis.log" || cat "$work/redis.log"
-}
-
-# Vercel deploys the files that its tracer finds, and no others.
-survives_tracing() {
-    local files
-    npm_install "$work/tracer" @vercel/nft@1.11.23 &&
-        files=$(cd "$app" && NODE_PATH=$work/tracer/node_modules node -e '
-            require("@vercel/nft").nodeFileTrace(["hello.mjs"]).then(({ fileList }) => console.log([...fileList].join("\n")))') &&
-        mkdir "$work/traced" && (cd "$app" && xargs -d '\n' cp --parents -t "$work/traced" <<<"$files") &&
-        test -e "$work/traced/node_modules/evbus/libs/libevbus.so" && says_hello node "$work/traced/hello.mjs"
 }
 
 # The tree as it stands. A repository of its own: from a shallow clone, pip makes git fetch without an end.
@@ -177,7 +128,7 @@ check 'a library that is too old is reported' \
 check 'the tests of the READMEs pass without Redis' readme_tests_pass
 start_redis
 check 'TLS works, with other copies of hiredis and libevent in the process' reach_redis_with_tls LD_PRELOAD="$impostor"
-check "Vercel's tracer finds the library" survives_tracing
+check "Vercel's tracer finds the library" survives_tracing "$app" libs/libevbus.so
 check 'pip builds the library from a git URL' builds_from_git
 check 'without a compiler, pip uses the installed library' builds_without_a_compiler
 obstacle=$(chroot_obstacle)

@@ -12,7 +12,10 @@ check-containerfile:
 check-carried check-carried-all: wheel npm lib $(B)/evbus
 	@$(BUILT_WITH) VERSION=$(VERSION) tests/packaging/carried.sh $(if $(filter %-all,$@),all)
 
+check-portable: portable-packages lib
+	@$(BUILT_WITH) VERSION=$(VERSION) tests/packaging/portable.sh
+
 check-packages: check-carried
 check-packages-all: check-containerfile check-carried-all
 
-.PHONY: check-carried check-carried-all check-distros check-arm64 check-containerfile
+.PHONY: check-carried check-carried-all check-portable check-distros check-arm64 check-containerfile
