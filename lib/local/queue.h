@@ -64,6 +64,7 @@ struct evbus_queue {
     int64_t active_ms;               /* when that last found no consumer overdue; 0: never asked */
     evbus_sub **subs;                /* owned array of refs: what evbus_queue_free() ends */
     int sub_count;
+    int prune_at; /* the count at which ended subscriptions are next removed */
     size_t sub_room;
 
     int sleepers;                   /* pulls that wait */

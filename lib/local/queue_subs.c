@@ -53,17 +53,29 @@ void evb_queue_abandon(evbus_queue *queue, bool only_ready)
     pthread_mutex_unlock(&queue->lock);
 }
 
-int evb_queue_add_sub(evbus_queue *queue, evbus_sub *sub)
+/* A longer list is searched less often, so each addition takes constant time. Lock held. */
+static void prune_ended_subs(evbus_queue *queue)
 {
-    pthread_mutex_lock(&queue->lock);
-    int kept = 0; /* those that ended meanwhile make room */
+    enum { VISITS_PER_ADDITION = 32 };
+    if (queue->sub_count < queue->prune_at)
+        return;
+
+    int kept = 0;
     for (int i = 0; i < queue->sub_count; i++)
         if (atomic_load(&queue->subs[i]->state) == EVB_SUB_LIVE)
             queue->subs[kept++] = queue->subs[i];
         else
             evb_sub_unref(queue->subs[i]);
     queue->sub_count = kept;
-    evbus_sub **subs = evb_grow(queue->subs, (size_t)kept, &queue->sub_room, sizeof(evbus_sub *));
+    queue->prune_at = kept + kept / VISITS_PER_ADDITION;
+}
+
+int evb_queue_add_sub(evbus_queue *queue, evbus_sub *sub)
+{
+    pthread_mutex_lock(&queue->lock);
+    prune_ended_subs(queue);
+    evbus_sub **subs =
+        evb_grow(queue->subs, (size_t)queue->sub_count, &queue->sub_room, sizeof(evbus_sub *));
     if (subs) {
         queue->subs = subs;
         evb_sub_ref(sub);
