@@ -118,6 +118,38 @@ START_TEST(window_ages_without_write_permission)
 }
 END_TEST
 
+static bool has_client_with(struct server *server, const char *text)
+{
+    char *clients = server_text(server, "CLIENT LIST");
+    bool found = strstr(clients, text) != NULL;
+    free(clients);
+    return found;
+}
+
+/* Behind a blocked trial write, the heartbeat's HELLO would get no answer. */
+START_TEST(heartbeat_precedes_the_trial_write_in_a_pause)
+{
+    if (server_is_redis_6()) {
+        suite_skip("Redis 6.0 cannot pause only writes");
+        return;
+    }
+    struct server *master = server_start(NULL);
+    evbus *bus = server_bus(master, "failover.window", "60s", "redis.ping.interval", "100ms", NULL);
+    publish(bus, "event", 0, 0);
+    await_calls(master, "set", 1);
+
+    command(master, "CLIENT PAUSE 100000 WRITE");
+    for (struct wait w = wait_for(SOON); !has_client_with(master, " flags=b");)
+        ck_assert(wait_more(&w));
+    ck_assert(!has_client_with(master, " cmd=set "));
+
+    command(master, "CLIENT UNPAUSE");
+    await_calls(master, "set", 1);
+    bus_end(bus);
+    server_free(master);
+}
+END_TEST
+
 START_TEST(bus_without_stored_events_tries_no_write)
 {
     struct server *master = server_start(NULL);
@@ -280,6 +312,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "refusal", stored_event_is_resent_after_a_long_refusal, 120,
                    sizeof stored / sizeof *stored);
     suite_add(suite, "denied", window_ages_without_write_permission, 120);
+    suite_add(suite, "pause", heartbeat_precedes_the_trial_write_in_a_pause, 120);
     suite_add(suite, "unstored", bus_without_stored_events_tries_no_write, 120);
     suite_add_realtime(suite, "unreachable", new_bus_leaves_an_unreachable_master_of_the_same_epoch,
                        120);
