@@ -123,6 +123,18 @@ size_t evb_platform_boot_id(void *out, size_t room)
 #endif
 }
 
+static ssize_t read_random_device(void *out, size_t length)
+{
+    int cancel_state;
+    pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &cancel_state);
+    int fd = open("/dev/urandom", O_RDONLY | O_CLOEXEC);
+    ssize_t count = fd < 0 ? -1 : read(fd, out, length);
+    if (fd >= 0)
+        close(fd);
+    pthread_setcancelstate(cancel_state, NULL);
+    return count;
+}
+
 static ssize_t random_part(void *out, size_t length)
 {
 #if EVB_LINUX
@@ -138,6 +150,8 @@ bool evb_platform_random(void *out, size_t length)
 {
     for (size_t done = 0; done < length;) {
         ssize_t n = random_part((char *)out + done, length - done);
+        if (n < 0 && errno != EINTR) /* an old kernel, or a system call filter */
+            n = read_random_device((char *)out + done, length - done);
         if (n > 0)
             done += (size_t)n;
         else if (n == 0 || errno != EINTR)

@@ -505,7 +505,6 @@ static int open_partitions(struct evbus *bus)
 
 static int read_settings(struct evbus *bus, const evbus_config *config)
 {
-    uint64_t node;
     bus->config = evb_config_copy(config);
     if (!bus->config)
         return EVBUS_ENOMEM;
@@ -514,8 +513,7 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
         rc = evb_metrics_check(bus->config);
     if (rc != 0)
         return rc;
-    evb_rand_bytes(&node, sizeof node);
-    snprintf(bus->node, sizeof bus->node, "%016llx", (unsigned long long)node);
+    snprintf(bus->node, sizeof bus->node, "%016llx", (unsigned long long)evb_rand_node_id());
     bus->source = evb_config_text(bus->config, EVB_CFG_BUS_NAME);
     bus->source_length = (uint32_t)strlen(bus->source);
     bus->max_data = (size_t)number(bus, EVB_CFG_EVENT_MAX_BYTES);
