@@ -534,6 +534,7 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
     if (!(bus->partition = evb_partitions_new(&set)))
         return EVBUS_ENOMEM;
     evb_log_init(&bus->log, bus->source, (int)number(bus, EVB_CFG_LOG_LEVEL));
+    bus->flights.log = &bus->log;
     bus->log.early = &bus->early_log;
     bus->log.configured = number(bus, EVB_CFG_LOG_LEVEL) < EVBUS_LOG_WARNING ||
                           evb_config_is_set(bus->config, EVB_CFG_LOG_STDERR);

@@ -22,7 +22,8 @@
 
 enum {
     PRUNE_EVERY = 0x10000, /* messages, a power of two */
-    REPEATS_TOLD = 1000
+    REPEATS_TOLD = 1000,
+    REUSED_ID_WARNING_MS = 60000
 };
 
 /* ---- echo? ---- */
@@ -151,14 +152,31 @@ static enum evb_seen_kind kind_of(const struct evb_partition *part, const evbus_
     return event->time_us <= part->unkept_to_us ? EVB_SEEN_UNKEPT : EVB_SEEN_OTHER;
 }
 
+static void warn_of_reused_id(struct evbus *bus, const evbus_event *event)
+{
+    if (evb_log_due(&bus->reused_id_ms, REUSED_ID_WARNING_MS))
+        evb_log(&bus->log, EVB_LOG_GAP,
+                "another program's message of type %s was dropped as a duplicate, because it "
+                "repeats an %s with other data: give each message its own id, or set "
+                "dedup.window=0",
+                event->type.ptr, event->cloud ? "id" : "eventId");
+}
+
 /* An id is unique only within its type, or within a CloudEvent's source (CloudEvents 1.0, "id"). */
-static bool is_new_id(struct evb_seen *seen, const evbus_event *event, int64_t now_ms)
+static bool is_new_id(struct evb_partition *part, const evbus_event *event, int64_t now_ms)
 {
     char name[EVB_SEEN_NAME];
     const char *scope = !event->cloud       ? event->type.ptr
                         : event->source.ptr ? event->source.ptr
                                             : evbus_event_attr(event, "source");
-    return evb_seen_id(seen, name, evb_seen_name(event->id.ptr, scope, name), 0, now_ms);
+    size_t length = evb_seen_name(event->id.ptr, scope, name);
+    uint64_t content = event->data.ptr ? evb_hash(event->data.ptr, event->data.length) : 0;
+
+    if (evb_seen_id_differs(&part->seen, name, length, content, now_ms)) {
+        warn_of_reused_id(part->bus, event);
+        return false;
+    }
+    return evb_seen_id(&part->seen, name, length, content, now_ms);
 }
 
 /* A bare id may name a record that returns to an earlier state, so only its last message counts.
@@ -176,7 +194,7 @@ static bool is_new(struct evb_partition *part, const evbus_event *event, uint32_
     if (event->has_digest)
         return is_change(part->bus, event, now_ms);
     if (!event->node.ptr || !event->seq)
-        return !event->id.ptr || is_new_id(&part->seen, event, now_ms);
+        return !event->id.ptr || is_new_id(part, event, now_ms);
     return evb_seen_seq(&part->seen, event->node.ptr, event->seq, mark, kind_of(part, event),
                         now_ms);
 }

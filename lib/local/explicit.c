@@ -6,7 +6,12 @@
 #include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
+#include "base/log.h"
 #include "local/call.h"
+
+enum { SPIN_RELEASES = 1000, SPIN_MS = 10000, SPIN_WARNING_MS = 60000 };
+
+static const char released_reason[] = "the program released it without completing it";
 
 /* One event in flight. The program gets its own alias of the event, which owns this struct. */
 struct flight {
@@ -112,6 +117,27 @@ static int land(struct flight *flight, const struct evb_result *result)
     return call->error;
 }
 
+/* An event that is released without a result is redelivered at once, possibly for ever. */
+static void count_release(evbus_sub *sub, struct evb_lane_item *item)
+{
+    uint32_t now_ms = (uint32_t)evb_clock_mono_ms();
+    if (item->releases == 0 || now_ms - item->first_release_ms > SPIN_MS) {
+        item->releases = 0;
+        item->first_release_ms = now_ms;
+    }
+    if (++item->releases != SPIN_RELEASES)
+        return;
+
+    pthread_mutex_lock(&sub->lock);
+    bool is_due = evb_log_due(&explicit_of(sub)->warned_ms, SPIN_WARNING_MS);
+    pthread_mutex_unlock(&sub->lock);
+    if (is_due)
+        evb_log(explicit_of(sub)->flights->log, EVBUS_LOG_WARNING,
+                "an event of type %s was released without a result %d times within %d seconds, "
+                "and is redelivered each time: acknowledge it or report its failure first",
+                item->event->type.ptr, SPIN_RELEASES, SPIN_MS / 1000);
+}
+
 /* EVBUS_ENOENT and EVBUS_ECLOSED without a message: the call had ended. */
 static int end_flight(struct flight *flight, const struct evb_result *result, bool *was_open)
 {
@@ -126,6 +152,8 @@ static int end_flight(struct flight *flight, const struct evb_result *result, bo
     }
     pthread_mutex_unlock(&sub->lock);
     if (*was_open) {
+        if (result->reason == released_reason && result->answer == EVB_ANSWER_NOT_CALLED)
+            count_release(sub, flight->item);
         rc = land(flight, result);
         evb_flights_leave(flights);
     }
@@ -160,7 +188,7 @@ static void gone(struct evb_delivery *delivery)
     bool counts = sub->source == EVB_SOURCE_GROUP || flight->call.claim, was_open;
     struct evb_result result = {.answer = counts ? EVB_ANSWER_FAILED : EVB_ANSWER_NOT_CALLED,
                                 .delay_ms = -1,
-                                .reason = "the program released it without completing it"};
+                                .reason = released_reason};
     if (is_parents(flight))
         return;
     end_flight(flight, &result, &was_open);

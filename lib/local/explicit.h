@@ -9,6 +9,7 @@
 #include "local/sub.h"
 
 struct evb_answered;
+struct evb_log;
 
 /* A bus's counters for the events in flight of all ack=explicit subscriptions. */
 struct evb_flights {
@@ -16,6 +17,7 @@ struct evb_flights {
     atomic_int working;     /* threads that are taking or completing; the loop outlives them */
     atomic_uint operations; /* how often such work has begun */
     atomic_bool closing;    /* the bus is closing: a returned event ends its subscription */
+    struct evb_log *log;    /* the bus's; fixed after init */
 };
 
 struct evb_explicit {
@@ -28,7 +30,8 @@ struct evb_explicit {
 
     /* under the subscription's lock */
     struct evb_node in_flight;
-    bool abandoned; /* evb_explicit_abandon() was called */
+    bool abandoned;    /* evb_explicit_abandon() was called */
+    int64_t warned_ms; /* monotonic: the last warning about releases without a result */
 
     /* under the queue's lock */
     struct evb_node member;    /* in the queue, with a reference, until the subscription ends */

@@ -132,6 +132,7 @@ static struct evb_lane_item *item_new(struct evb_lanes *lanes)
     if (item) {
         lanes->spare = item->behind;
         lanes->used++;
+        item->releases = 0;
     }
     return item;
 }

@@ -21,6 +21,7 @@ struct evb_lane_item {
     struct evb_node ready; /* the first of its key: among those to be taken */
     struct evb_lane_item *behind, *last; /* the next of its key; of the first: the last one */
     struct evb_lane_item *in_bucket;     /* of the first: the next first one in its bucket */
+    uint32_t releases, first_release_ms; /* without a result (explicit.c); the time wraps */
 };
 
 struct evb_lane_slab;

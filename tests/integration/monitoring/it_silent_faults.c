@@ -1,0 +1,165 @@
+/* it_silent_faults.c - warnings for two mistakes that no call reports: releasing an event without a
+ * result again and again, and reusing an id for other data. */
+#include "base/clock.h"
+#include "base/list.h"
+#include "harness/bus.h"
+#include "harness/must.h"
+#include "harness/soon.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <string.h>
+
+static atomic_int warnings;
+
+static void count_warning(int level, const char *line, void *text)
+{
+    if (level == EVBUS_LOG_WARNING && strstr(line, text))
+        atomic_fetch_add(&warnings, 1);
+}
+
+/* ---- releases without a result ---- */
+
+static _Atomic int64_t clock_ms = 1;
+static evbus *local_bus;
+static evbus_queue *queue;
+static evbus_sub *payments;
+
+static int64_t read_clock_us(void)
+{
+    return clock_ms * 1000;
+}
+
+static void open_queue(void)
+{
+    evb_clock_set(NULL, read_clock_us);
+    local_bus = bus_with(NULL);
+    evbus_set_log(local_bus, EVBUS_LOG_WARNING, count_warning, "payment was released without");
+    queue = evbus_queue_open(local_bus, NULL);
+    payments = evbus_queue_subscribe(queue, "payment", "ack=explicit concurrency=2 key=none", 0);
+    bus_publish(local_bus, "payment", "1");
+}
+
+static void free_queue(void)
+{
+    evb_clock_set(NULL, NULL);
+    evbus_unsubscribe(payments);
+    evbus_queue_free(queue);
+    bus_end(local_bus);
+}
+
+static evbus_event *take(void)
+{
+    evbus_event *event;
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
+    return event;
+}
+
+static void release_times(int count)
+{
+    for (int i = 0; i < count; i++)
+        evbus_event_unref(take());
+}
+
+START_TEST(thousandth_release_warns_once_a_minute)
+{
+    release_times(999);
+    ck_assert_int_eq(warnings, 0);
+    clock_ms += 9000;
+    release_times(1);
+    ck_assert_int_eq(warnings, 1);
+
+    clock_ms += 30000;
+    release_times(1000);
+    ck_assert_int_eq(warnings, 1);
+    clock_ms += 30000;
+    release_times(1000);
+    ck_assert_int_eq(warnings, 2);
+}
+END_TEST
+
+START_TEST(alternating_events_are_counted_separately)
+{
+    bus_publish(local_bus, "payment", "2");
+    for (int i = 0; i < 1000; i++) {
+        ck_assert_int_eq(warnings, 0);
+        evbus_event *first = take(), *second = take();
+        evbus_event_unref(first);
+        evbus_event_unref(second);
+    }
+    ck_assert_int_eq(warnings, 1);
+}
+END_TEST
+
+START_TEST(slow_releases_and_those_of_other_events_do_not_warn)
+{
+    release_times(600);
+    clock_ms += 11000;
+    release_times(600);
+
+    must_ack(take());
+    bus_publish(local_bus, "payment", "2");
+    release_times(600);
+    ck_assert_int_eq(warnings, 0);
+}
+END_TEST
+
+START_TEST(returning_does_not_warn)
+{
+    for (int i = 0; i < 1001; i++) {
+        evbus_event *event = take();
+        ck_assert_int_eq(evbus_event_return(event), 0);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_eq(warnings, 0);
+}
+END_TEST
+
+/* ---- reused ids ---- */
+
+#define CLOUD_EVENT "{\"specversion\":\"1.0\",\"id\":\"a\",\"source\":\"s\",\"type\":\"odds\","
+
+static const struct {
+    const char *first, *changed;
+} messages[] = {
+    {"{\"eventId\":\"a\",\"payload\":1}", "{\"eventId\":\"a\",\"payload\":2}"},
+    {CLOUD_EVENT "\"data\":1}", CLOUD_EVENT "\"data\":2}"},
+};
+
+static void send_times(struct server *server, const char *message, int count)
+{
+    for (int i = 0; i < count; i++)
+        server_publish(server, "evbus:events:odds", message, strlen(message));
+}
+
+START_TEST(only_a_duplicate_with_other_data_warns)
+{
+    atomic_int handled = 0;
+    struct server *server = server_start(NULL);
+    evbus *bus = server_bus(server, NULL);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, "odds was dropped as a duplicate");
+    must_subscribe(bus, "odds", "deliver=inline", handle_count, &handled);
+
+    send_times(server, messages[_i].first, 3);
+    expect_stat(bus, "duplicates", 2, SOON);
+    ck_assert_int_eq(warnings, 0);
+
+    send_times(server, messages[_i].changed, 3);
+    expect_stat(bus, "duplicates", 5, SOON);
+    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(handled, 1);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("silent faults");
+    suite_add_loop(suite, NULL, only_a_duplicate_with_other_data_warns, 60, EVB_COUNT(messages));
+    suite_use_fixture(open_queue, free_queue);
+    suite_add(suite, NULL, thousandth_release_warns_once_a_minute, 60);
+    suite_add(suite, NULL, alternating_events_are_counted_separately, 60);
+    suite_add(suite, NULL, slow_releases_and_those_of_other_events_do_not_warn, 60);
+    suite_add(suite, NULL, returning_does_not_warn, 60);
+    return suite_run(suite, argc, argv);
+}
