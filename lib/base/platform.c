@@ -76,10 +76,21 @@ const char *evb_platform_error_text(int number)
 #endif
 }
 
+#ifdef __linux__
+/* The short name points into the path. A process title overwrites both, and leaves a fragment. */
+static bool is_overwritten(const char *name, const char *path)
+{
+    uintptr_t offset = (uintptr_t)name - (uintptr_t)path;
+    return !name[0] || (offset > 0 && offset < strlen(path) && path[offset - 1] != '/');
+}
+#endif
+
 const char *evb_platform_program_name(void)
 {
 #ifdef __linux__
     const char *name = program_invocation_short_name;
+    if (name && program_invocation_name && is_overwritten(name, program_invocation_name))
+        name = program_invocation_name;
 #else
     const char *name = getprogname();
 #endif

@@ -662,7 +662,7 @@ const char *evb_config_text(const evbus_config *config, enum evb_cfg id)
     if (counts(config, id))
         return value_of(config, id)->text;
     if (id == EVB_CFG_BUS_NAME)
-        return *evb_platform_program_name() ? evb_platform_program_name() : "evbus";
+        return config->program[0] ? config->program : "evbus";
     const char *by_format = format_default(config, id);
     if (by_format)
         return by_format;
@@ -842,6 +842,7 @@ evbus_config *evbus_config_new(void)
         evb_fail_memory();
         return evb_none(EVB_NO_HANDLE);
     }
+    snprintf(config->program, sizeof config->program, "%s", evb_platform_program_name());
     for (int i = 0; i < EVB_CFG_COUNT; i++)
         config->values[i].number = default_number((enum evb_cfg)i);
     if (prefixes_update(config)) {

@@ -33,6 +33,7 @@ struct evbus_config {
     void *password_user;               /* borrowed: its argument */
     bool has_misspelt_variable;        /* EVB_WARNING_UNKNOWN suggests a setting */
     bool has_unusable_ca;              /* REDIS_TLS_CA is no path; it may hold the PEM text */
+    char program[256];                 /* a copy of its name, which can be overwritten */
     /* Owned: what each source alone says about the connection; NULL: nothing. */
     evbus_config *layers[EVB_LAYER_CODE + 1];
 };

@@ -950,6 +950,27 @@ START_TEST(secrets_are_wiped)
 }
 END_TEST
 
+static const char *const titles[] = {"billing-worker", "api", "worker /srv/shop"};
+
+START_TEST(default_name_survives_a_process_title)
+{
+    char *full_name = program_invocation_name, *name = program_invocation_short_name;
+    char arguments[32] = "/usr/bin/node";
+    program_invocation_name = arguments;
+    program_invocation_short_name = strrchr(arguments, '/') + 1;
+    evbus_config *before = evbus_config_new();
+    strncpy(arguments, titles[_i], sizeof arguments - 1);
+    evbus_config *after = evbus_config_new();
+    program_invocation_name = full_name;
+    program_invocation_short_name = name;
+
+    ck_assert_str_eq(evbus_config_get(before, "bus.name"), "node");
+    ck_assert_str_eq(evbus_config_get(after, "bus.name"), titles[_i]);
+    evbus_config_free(before);
+    evbus_config_free(after);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("config");
@@ -994,5 +1015,6 @@ int main(void)
     tcase_add_loop_test(tests, nothing_changes_without_memory, 0, (int)EVB_COUNT(steps));
     tcase_add_test(tests, results_without_memory);
     tcase_add_test(tests, secrets_are_wiped);
+    tcase_add_loop_test(tests, default_name_survives_a_process_title, 0, EVB_COUNT(titles));
     return unit_run(suite);
 }
