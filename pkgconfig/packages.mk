@@ -23,8 +23,8 @@ dist: $(PACKAGES)/$(DIST).tar.gz
 
 # git sorts the names and gives every file the commit's time. An unpacked archive is packed again as it stands, even if
 # it is inside the repository of another project. The top level is listed, so that no build results get in.
-DIST_TOP := .ci .clang-format .gitattributes .github .gitignore BSDmakefile CHANGELOG.md COPYING Makefile README.md \
-	examples include lib man pkgconfig tests
+DIST_TOP := .ci .clang-format .clang-tidy .gitattributes .github .gitignore BSDmakefile CHANGELOG.md COPYING Makefile \
+	README.md examples include lib man pkgconfig tests
 $(PACKAGES)/$(DIST).tar.gz: anew
 	@mkdir -p $(@D)
 ifneq ($(wildcard .git),)
