@@ -116,8 +116,11 @@ void suite_set_timeout(TCase *tcase, int seconds)
     tcase_set_timeout(tcase, suite_stretched(seconds > LEAST_SECONDS ? seconds : LEAST_SECONDS));
 }
 
+static bool has_realtime_cases;
+
 TCase *suite_realtime(TCase *tcase)
 {
+    has_realtime_cases = true;
     tcase_set_tags(tcase, "realtime");
     return tcase;
 }
@@ -224,6 +227,8 @@ int suite_run(Suite *suite, int argc, char **argv)
         fprintf(stderr, "no temporary folder: %s\n", strerror(errno));
         return EXIT_FAILURE;
     }
+    if (has_realtime_cases && getenv("EVB_TEST_SKIPS_REALTIME"))
+        suite_add_skipped(suite, "real-time cases", "this target omits them");
     setvbuf(stdout, NULL, _IOLBF, 0);
     runner_pid = getpid();
     pthread_atfork(report_progress, NULL, NULL);

@@ -4,6 +4,6 @@ SERVER_TESTS = $(basename $(notdir $(shell grep -lE '(server|sentinels)_(start|p
 
 check-servers: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) -s $(SERVER_TESTS:%=$(B)/%) all
-	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} $(NO_REALTIME) tests/variants/servers.sh $(SERVER_TESTS)
+	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} $(SKIP_REALTIME) tests/variants/servers.sh $(SERVER_TESTS)
 
 .PHONY: check-servers
