@@ -442,7 +442,9 @@ int evb_config_find(const char *label, const char *key)
     if (nearest)
         return evb_fail(EVBUS_EINVAL, "%ssetting \"%s%s\" is unknown; the nearest is \"%s\"", label,
                         shown, more, nearest);
-    return evb_fail(EVBUS_EINVAL, "%ssetting \"%s%s\" is unknown", label, shown, more);
+    return evb_fail(EVBUS_EINVAL,
+                    "%ssetting \"%s%s\" is unknown; `evbus config` lists the settings", label,
+                    shown, more);
 }
 
 bool evb_config_is_local(const evbus_config *config)

@@ -7,6 +7,13 @@
 #include <stdio.h>
 #include <string.h>
 
+/* The origin "set", which dumps show, would say nothing in an error message. */
+static const char *shown_origin(const evbus_config *config, enum evb_cfg id)
+{
+    const char *origin = evb_config_origin(config, id);
+    return strcmp(origin, "set") == 0 ? "by the program" : origin;
+}
+
 static bool is_from_alias(const evbus_config *config, enum evb_cfg id)
 {
     return evb_config_is_set(config, id) && config->values[id].rank / 2 == EVB_LAYER_ALIAS;
@@ -50,13 +57,13 @@ static int tls_check(const evbus_config *config)
         return evb_fail(EVBUS_EINVAL,
                         "tls.enabled (%s) with redis.path (%s): Redis has no TLS on a Unix socket; "
                         "name a host, or set tls.enabled=no",
-                        evb_config_origin(config, EVB_CFG_TLS_ENABLED),
-                        evb_config_origin(config, EVB_CFG_REDIS_PATH));
+                        shown_origin(config, EVB_CFG_TLS_ENABLED),
+                        shown_origin(config, EVB_CFG_REDIS_PATH));
     if (!on && url->implied.tls && config->values[EVB_CFG_TLS_ENABLED].rank / 2 == url->rank / 2)
         return evb_fail(
             EVBUS_EINVAL,
             "redis.url (%s) says rediss:// and tls.enabled says no (%s): drop one of them",
-            url->origin, evb_config_origin(config, EVB_CFG_TLS_ENABLED));
+            shown_origin(config, EVB_CFG_REDIS_URL), shown_origin(config, EVB_CFG_TLS_ENABLED));
     if (sentinels && evb_config_number(config, EVB_CFG_SENTINEL_TLS) == EVB_SENTINEL_TLS_YES)
         on = said = true; /* the others are for the Sentinels */
     if (config->has_unusable_ca && (on || (!said && may_own_alias_ca(config))) &&
@@ -68,20 +75,20 @@ static int tls_check(const evbus_config *config)
         return evb_fail(EVBUS_EINVAL,
                         "redis.url (%s) has a parameter about certificates, but TLS is off: use "
                         "rediss://, or set tls.enabled=no if that is intended",
-                        evb_config_origin(config, EVB_CFG_REDIS_URL));
+                        shown_origin(config, EVB_CFG_REDIS_URL));
     for (int i = EVB_CFG_TLS_ENABLED + 1; i <= EVB_CFG_TLS_MIN_VERSION && !said; i++)
         if (asks_for_tls(config, (enum evb_cfg)i))
             return evb_fail(EVBUS_EINVAL,
                             "%s is set (%s), but TLS is off (%s): set tls.enabled=yes (or no, if "
                             "that is intended)",
-                            evbus_config_key(i), evb_config_origin(config, (enum evb_cfg)i),
-                            evb_config_origin(config, EVB_CFG_TLS_ENABLED));
+                            evbus_config_key(i), shown_origin(config, (enum evb_cfg)i),
+                            shown_origin(config, EVB_CFG_TLS_ENABLED));
     if (!evb_config_text(config, EVB_CFG_TLS_CERT_FILE)[0] &&
         evb_config_text(config, EVB_CFG_TLS_KEY_FILE)[0])
         return evb_fail(EVBUS_EINVAL,
                         "tls.key.file (%s) without tls.cert.file: the certificate that "
                         "the key belongs to is missing",
-                        evb_config_origin(config, EVB_CFG_TLS_KEY_FILE));
+                        shown_origin(config, EVB_CFG_TLS_KEY_FILE));
     return 0;
 }
 
@@ -106,7 +113,7 @@ static int sentinel_check(const evbus_config *config)
             !config->values[EVB_CFG_SENTINEL_HOSTS].rank)
             return evb_fail(EVBUS_EINVAL,
                             "%s is set (%s), but sentinel.hosts is not: name the Sentinels there",
-                            evbus_config_key(i), evb_config_origin(config, (enum evb_cfg)i));
+                            evbus_config_key(i), shown_origin(config, (enum evb_cfg)i));
     return 0;
 }
 
@@ -122,21 +129,20 @@ static int cluster_check(const evbus_config *config)
         return evb_fail(EVBUS_EINVAL,
                         "cluster.nodes (%s) and sentinel.hosts (%s) are both set: a Redis "
                         "Cluster has no Sentinels",
-                        evb_config_origin(config, EVB_CFG_CLUSTER_NODES),
-                        evb_config_origin(config, EVB_CFG_SENTINEL_HOSTS));
+                        shown_origin(config, EVB_CFG_CLUSTER_NODES),
+                        shown_origin(config, EVB_CFG_SENTINEL_HOSTS));
     if (evb_config_number(config, EVB_CFG_REDIS_DB))
         return evb_fail(
             EVBUS_EINVAL,
             "redis.db is set (%s) with cluster.nodes (%s): a Redis Cluster has only database 0",
-            evb_config_origin(config, EVB_CFG_REDIS_DB),
-            evb_config_origin(config, EVB_CFG_CLUSTER_NODES));
+            shown_origin(config, EVB_CFG_REDIS_DB), shown_origin(config, EVB_CFG_CLUSTER_NODES));
     for (size_t i = 0; i < EVB_COUNT(prefixes); i++)
         if (strpbrk(evb_config_text(config, prefixes[i]), "{}"))
             return evb_fail(EVBUS_EINVAL,
                             "%s has a brace (%s): with cluster.nodes (%s) the library appends its "
                             "own hash tag {...}",
-                            evbus_config_key(prefixes[i]), evb_config_origin(config, prefixes[i]),
-                            evb_config_origin(config, EVB_CFG_CLUSTER_NODES));
+                            evbus_config_key(prefixes[i]), shown_origin(config, prefixes[i]),
+                            shown_origin(config, EVB_CFG_CLUSTER_NODES));
     return 0;
 }
 
@@ -148,7 +154,7 @@ static int exclude_check(const evbus_config *config)
         return 0;
     snprintf(why, sizeof why, "%s", evbus_last_error());
     return evb_fail(EVBUS_EINVAL, "history.exclude (%s): %s",
-                    evb_config_origin(config, EVB_CFG_HISTORY_EXCLUDE), why);
+                    shown_origin(config, EVB_CFG_HISTORY_EXCLUDE), why);
 }
 
 /* In Redis such names are the library's: of entries that no member has in hand. */
@@ -157,7 +163,7 @@ static int consumer_check(const evbus_config *config)
     if (evb_config_text(config, EVB_CFG_GROUP_CONSUMER)[0] != '(')
         return 0;
     return evb_fail(EVBUS_EINVAL, "group.consumer (%s): a name cannot begin with \"(\"",
-                    evb_config_origin(config, EVB_CFG_GROUP_CONSUMER));
+                    shown_origin(config, EVB_CFG_GROUP_CONSUMER));
 }
 
 static int outbox_check(const evbus_config *config)
@@ -168,8 +174,8 @@ static int outbox_check(const evbus_config *config)
     return evb_fail(EVBUS_EINVAL,
                     "outbox.full=off (%s) disables the buffering that outbox.file (%s) persists: "
                     "remove one of them",
-                    evb_config_origin(config, EVB_CFG_OUTBOX_FULL),
-                    evb_config_origin(config, EVB_CFG_OUTBOX_FILE));
+                    shown_origin(config, EVB_CFG_OUTBOX_FULL),
+                    shown_origin(config, EVB_CFG_OUTBOX_FILE));
 }
 
 int evb_config_check(const evbus_config *config)

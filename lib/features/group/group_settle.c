@@ -498,7 +498,7 @@ void evb_member_give_back(struct evb_member *member, int64_t keep)
 }
 
 /* Closing has its own warnings about jobs from a queue. */
-static void warn_of_running_jobs(const struct evb_group *group, const char *why)
+static void warn_of_running_jobs(const struct evb_group *group, const char *why, const char *remedy)
 {
     struct evbus *bus = group->all->bus;
     long long count = 0;
@@ -509,15 +509,15 @@ static void warn_of_running_jobs(const struct evb_group *group, const char *why)
     }
     if (count && !bus->simulation.is_clearing)
         evb_log(&bus->log, EVB_LOG_GAP,
-                "%s: group %s: %lld running %s will be redelivered, because %s: unsubscribe and "
-                "finish the jobs, and then close",
-                group->type, group->name.group, count, evb_plural(count, "job", "jobs"), why);
+                "%s: group %s: %lld running %s will be redelivered, because %s: %s", group->type,
+                group->name.group, count, evb_plural(count, "job", "jobs"), why, remedy);
 }
 
 void evb_group_give_back(struct evb_group *group, bool begun)
 {
     if (begun)
-        warn_of_running_jobs(group, "evbus_close() does not wait for EVBUS_LATER");
+        warn_of_running_jobs(group, "evbus_close() does not wait for EVBUS_LATER",
+                             "unsubscribe and finish the jobs, and then close");
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
         if (evb_hold_take_back(hold, begun) || (begun && hold->awaits))
@@ -577,9 +577,12 @@ void evb_group_drop_all(struct evb_group *group)
                 "%s: group %s: %lld %s will be redelivered, because the acknowledgement "
                 "did not reach Redis",
                 group->type, group->name.group, unheard, evb_plural(unheard, "event", "events"));
-    warn_of_running_jobs(group, atomic_load(&group->all->bus->exiting)
-                                    ? "the process is exiting"
-                                    : "evbus_free() has ended the bus");
+    if (atomic_load(&group->all->bus->exiting))
+        warn_of_running_jobs(group, "the process is exiting",
+                             "first call evbus_close(), evbus_unsubscribe() and evbus_free()");
+    else
+        warn_of_running_jobs(group, "evbus_free() has ended the bus",
+                             "call evbus_close() and evbus_unsubscribe() before evbus_free()");
     drop_list(&group->hand);
     drop_list(&group->acks);
     drop_list(&group->backs);

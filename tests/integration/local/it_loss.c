@@ -352,7 +352,7 @@ END_TEST
 static const char *const fates[][2] = {{"", "it is skipped"},
                                        {"durable=d", "it is skipped"},
                                        {"claim=c", "can claim it again"},
-                                       {"group=g", "the group retries it"}};
+                                       {"group=g", "a retry was scheduled"}};
 
 START_TEST(failure_names_the_fate_of_its_event)
 {

@@ -193,6 +193,7 @@ static const struct fault {
      "hint",
      "could not be checked",
      "+config|get"},
+    {"rename-command CONFIG \"\"", 0, {0}, "buffer", "hint", "does not offer", "your provider"},
 };
 
 START_TEST(one_fault)

@@ -203,8 +203,9 @@ static const struct {
     {"tls.ca", "x", EVBUS_EINVAL, "setting \"tls.ca\" is unknown; the nearest is \"tls.ca.file\""},
     {"Redis.Host", "h", EVBUS_EINVAL,
      "setting \"Redis.Host\" is unknown; the nearest is \"redis.host\""},
-    {"nothing.like.it.at.all", "h", EVBUS_EINVAL, "setting \"nothing.like.it.at.all\" is unknown"},
-    {"", "h", EVBUS_EINVAL, "setting \"\" is unknown"},
+    {"nothing.like.it.at.all", "h", EVBUS_EINVAL,
+     "setting \"nothing.like.it.at.all\" is unknown; `evbus config` lists the settings"},
+    {"", "h", EVBUS_EINVAL, "setting \"\" is unknown; `evbus config` lists the settings"},
     {"redis.url", "http://h", EVBUS_EINVAL,
      "redis.url: a Redis URL begins with redis://, rediss://, unix://, redis-sentinel:// or "
      "redis-cluster://"},
@@ -255,7 +256,7 @@ START_TEST(long_values)
         ck_assert_uint_lt(strlen(evbus_last_error()), 300);
     }
     ck_assert_int_eq(evbus_config_set(config, text, "x"), EVBUS_EINVAL);
-    ck_assert_uint_lt(strlen(evbus_last_error()), 100);
+    ck_assert_uint_lt(strlen(evbus_last_error()), 140);
     text[4000] = '\0';
     ck_assert_int_eq(evbus_config_set(config, "redis.password", text), 0);
     ck_assert_str_eq(evb_config_text(config, EVB_CFG_REDIS_PASSWORD), text);
@@ -556,33 +557,36 @@ static const struct {
     {"redis.url=rediss://h tls.enabled=yes tls.ca.file=/ca tls.cert.file=/c tls.key.file=/k", NULL},
     {"redis.url=rediss://h tls.cert.file=/both", NULL},
     {"redis.url=rediss://h tls.enabled=no",
-     "redis.url (set) says rediss:// and tls.enabled says no (set)"},
+     "redis.url (by the program) says rediss:// and tls.enabled says no (by the program)"},
     {"group.consumer=a(b)", NULL},
-    {"group.consumer=(b)", "group.consumer (set): a name cannot begin with \"(\""},
+    {"group.consumer=(b)", "group.consumer (by the program): a name cannot begin with \"(\""},
     {"tls.enabled=no;redis.url=rediss://h", NULL},
     {"redis.url=redis://h;redis.url=rediss://g", NULL},
     {"redis.url=rediss://h;tls.enabled=no", NULL},
-    {"redis.path=/s tls.enabled=yes", "tls.enabled (set) with redis.path (set)"},
+    {"redis.path=/s tls.enabled=yes",
+     "tls.enabled (by the program) with redis.path (by the program)"},
     {"redis.url=unix:///s;tls.enabled=yes", NULL},
-    {"redis.path=/s;redis.url=rediss://h", "tls.enabled (file) with redis.path (set)"},
-    {"redis.host=h tls.ca.file=/ca", "tls.ca.file is set (set), but TLS is off"},
+    {"redis.path=/s;redis.url=rediss://h", "tls.enabled (file) with redis.path (by the program)"},
+    {"redis.host=h tls.ca.file=/ca", "tls.ca.file is set (by the program), but TLS is off"},
     {"redis.host=h;tls.verify=none", "tls.verify is set (file), but TLS is off"},
     {"redis.host=h tls.ca.file=/ca tls.enabled=no", NULL},
     {"tls.ca.file=/ca", NULL},
-    {"redis.host=h tls.enabled=yes tls.key.file=/k", "tls.key.file (set) without tls.cert.file"},
+    {"redis.host=h tls.enabled=yes tls.key.file=/k",
+     "tls.key.file (by the program) without tls.cert.file"},
     {"sentinel.hosts=h", NULL},
     {"sentinel.hosts=h sentinel.tls=yes tls.ca.file=/ca", NULL},
     {"sentinel.hosts=h sentinel.tls=no tls.enabled=yes tls.ca.file=/ca", NULL},
-    {"sentinel.hosts=h tls.ca.file=/ca", "tls.ca.file is set (set), but TLS is off"},
-    {"sentinel.master=m", "sentinel.master is set (set), but sentinel.hosts is not"},
+    {"sentinel.hosts=h tls.ca.file=/ca", "tls.ca.file is set (by the program), but TLS is off"},
+    {"sentinel.master=m", "sentinel.master is set (by the program), but sentinel.hosts is not"},
     {"redis.host=h;sentinel.tls=no", "sentinel.tls is set (file), but sentinel.hosts is not"},
     {"redis.url=redis://h;sentinel.hosts=h2 sentinel.master=m sentinel.password=p", NULL},
-    {"redis.url=rediss-sentinel://h tls.enabled=no", "redis.url (set) says rediss://"},
+    {"redis.url=rediss-sentinel://h tls.enabled=no", "redis.url (by the program) says rediss://"},
     {"redis.url=rediss-cluster://h tls.ca.file=/ca", NULL},
     {"cluster.nodes=h sentinel.hosts=h",
-     "cluster.nodes (set) and sentinel.hosts (set) are both set"},
+     "cluster.nodes (by the program) and sentinel.hosts (by the program) are both set"},
     {"cluster.nodes=h;sentinel.hosts=h redis.path=/p", NULL},
-    {"cluster.nodes=h redis.db=1", "redis.db is set (set) with cluster.nodes (set): a Redis"},
+    {"cluster.nodes=h redis.db=1",
+     "redis.db is set (by the program) with cluster.nodes (by the program): a Redis"},
     {"cluster.nodes=h key.prefix={a}:", "key.prefix has a brace"},
     {"redis.host=h key.prefix={a}:", NULL},
 };

@@ -65,6 +65,7 @@ struct doctor {
     char user[128], kind[16], version[32], role[16], mode[16]; /* "": unknown */
     long long client_id;                                       /* from HELLO; 0: unknown */
     char *info; /* owned: the answer to INFO; "": refused */
+    bool is_config_denied; /* the last CONFIG GET failed for lack of a permission */
 };
 
 /* Prints a line, and keeps it for --json. The text is "fault\nremedy", or only what was found. */

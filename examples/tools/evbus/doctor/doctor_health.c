@@ -16,6 +16,7 @@ bool doctor_config(struct doctor *doctor, const char *name, char *out, size_t ro
                  reply->element[1]->type == REDIS_REPLY_STRING;
     if (there)
         snprintf(out, room, "%s", reply->element[1]->str);
+    doctor->is_config_denied = reply_is_denied(reply);
     freeReplyObject(reply);
     return there;
 }
@@ -32,6 +33,13 @@ void doctor_say_unchecked(struct doctor *doctor, const char *check, const char *
 {
     if (doctor->wire.fd < 0) /* the connection is lost */
         return;
+    if (!doctor->is_config_denied) {
+        doctor_say(doctor, check, DOCTOR_HINT,
+                   "%s could not be checked: this server does not offer it through CONFIG GET\n"
+                   "Look it up in your provider's settings or in redis.conf; %s",
+                   name, wanted);
+        return;
+    }
     doctor_say(doctor, check, DOCTOR_HINT,
                "%s could not be checked: the user %s may not run CONFIG GET\nRun 'redis-cli config "
                "get %s' as an administrator, or grant +config|get; %s",
