@@ -66,10 +66,16 @@ export class EventBusManager {
       'history.local.events': 1000,
     };
     const bus = (this.bus = new Bus(settings, { env: true }));
-    for (const name of ['started', 'stopping', 'mode']) {
-      const forward = ({ data }: Event) => bus.publish(`system.${name}`, data);
-      bus.on(`evbus.${name}`, forward).unref(); // lets a script end
-    }
+    let hasStarted = false;
+    const forward = ({ type, data }: Event) => {
+      if (!hasStarted) bus.publish('system.started', {});
+      hasStarted = true;
+      if (type === 'evbus.mode' || type === 'evbus.stopping')
+        bus.publish(type.replace('evbus.', 'system.'), data);
+    };
+    // One pattern keeps the order, but can begin too late for evbus.started.
+    bus.on('evbus.>', forward).unref(); // unref() lets a script end
+    bus.on('evbus.started', forward).unref();
   }
 
   /** The first attempt to connect is no outage. */

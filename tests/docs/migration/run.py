@@ -194,6 +194,35 @@ class Programs(unittest.TestCase):
             const seen = async () => (await manager.getEventHistory('booked')).map((event) => event.metadata);"""
         return self.start("node", "--input-type=module", "--eval", opening + code, **env)
 
+    def test_manager_forwards_system_events_in_order(self) -> None:
+        old = self.old_subscriber("system.*")
+        code = """
+            const { execFileSync } = await import('node:child_process');
+            const blockUntil = (isDone) => { while (!isDone()) execFileSync('sleep', ['0.02']); };
+            for (let outage = 0; outage < 3; outage++) {
+              blockUntil(() => manager.bus.mode === 'hybrid');
+              const { connects } = manager.bus.stats();
+              execFileSync('redis-cli', ['-s', process.env.SOCKET, 'client', 'kill', 'type', 'normal']);
+              blockUntil(() => manager.bus.stats().connects > connects && manager.bus.mode === 'hybrid');
+            }
+            await manager.shutdown();"""
+        script = self.script(code, ENABLE_REDIS_EVENTS="true", REDIS_URL=self.url, SOCKET=self.socket)
+        self.assertEqual(script.process.wait(PATIENCE), 0, script.output())
+
+        old.expect("system.stopping\n")
+        names = re.findall(r"^system\.(\w+)$", old.output(), re.M)
+        self.assertRegex(" ".join(names), r"^started( mode){6,} stopping")
+
+    def test_manager_keeps_one_pattern_in_order(self) -> None:
+        code = """
+            const handled = [];
+            await manager.subscribe('booking.*', ({ metadata }) => void handled.push(metadata));
+            for (let n = 0; n < 30; n++)
+              await manager.publish({ type: n % 3 ? 'booking.created' : 'booking.cancelled', metadata: n });
+            await manager.shutdown();
+            console.log('handled', handled.join());"""
+        self.assertEqual(self.script(code).expect(r"handled (.*)\n")[1], ",".join(map(str, range(30))))
+
     def test_manager_keeps_no_script_alive(self) -> None:
         for enabled in ("false", "true"):
             script = self.script("await book(1);", ENABLE_REDIS_EVENTS=enabled, REDIS_URL=self.url)

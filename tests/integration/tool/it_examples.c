@@ -154,6 +154,21 @@ START_TEST(task_scheduler_refuses)
 }
 END_TEST
 
+static bool has_reminders_group(void *bus)
+{
+    char *groups = evbus_groups_json(bus, NULL, suite_patience(30000));
+    bool is_listed = groups && strstr(groups, "\"reminders\"");
+    evbus_string_free(groups);
+    return is_listed;
+}
+
+static void stop_reminders(struct program *program)
+{
+    program_signal(program, SIGTERM);
+    ck_assert_int_eq(program_end(program), 0);
+    program_free(program);
+}
+
 /* Its own test, with a Redis inside; and the service itself, until a signal ends it. */
 START_TEST(reminders)
 {
@@ -165,12 +180,25 @@ START_TEST(reminders)
     use_server(server);
     argv[0] = (char *)program_built("reminders");
     program = program_start(NULL, argv);
-    struct wait wait = wait_for(20000);
-    while (server_command(server, "HEXISTS evbus:group:{0} evbus:events:basket.remind") == 0)
+    evbus *shop = server_bus(server, NULL);
+    expect_connected(shop, 30000);
+    ck_assert(until(has_reminders_group, shop, 30000));
+    stop_reminders(program);
+
+    /* In a backlog, the payment must not overtake its basket. */
+    for (int i = 0; i < 100; i++)
+        bus_publish(shop, "basket.filled", "{\"basket\":\"ben\"}");
+    bus_publish(shop, "basket.paid", "{\"basket\":\"ben\"}");
+    bus_publish(shop, "basket.filled", "{\"basket\":\"anna\"}");
+    ck_assert_int_eq(evbus_flush(shop, suite_patience(30000)), 0);
+    program = program_start(NULL, argv);
+    struct wait wait = wait_for(30000);
+    while (evbus_cancel(shop, "basket.remind", "anna", suite_patience(30000)) != 1)
         ck_assert(wait_more(&wait));
-    program_signal(program, SIGTERM);
-    ck_assert_int_eq(program_end(program), 0);
-    program_free(program);
+    ck_assert_int_eq(evbus_cancel(shop, "basket.remind", "ben", suite_patience(30000)), 0);
+
+    stop_reminders(program);
+    bus_end(shop);
     server_free(server);
 }
 END_TEST
