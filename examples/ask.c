@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 static int timeout_ms = 5000;
+static evbus_sub *responder; /* main() releases it after closing */
 
 /* Replies to text.upper with the text in capitals, or with an error if it is empty or too long. */
 static int on_request(evbus_sub *sub, evbus_event *request, void *user)
@@ -75,23 +76,20 @@ static int serve(evbus *bus, char **unused)
 {
     (void)unused;
     signal(SIGTERM, on_sigterm);
-    evbus_sub *sub = evbus_subscribe(bus, "text.upper", NULL, on_request, bus);
-    int rc = sub ? evbus_sub_wait(sub, timeout_ms) : -1;
+    responder = evbus_subscribe(bus, "text.upper", NULL, on_request, bus);
+    int rc = responder ? evbus_sub_wait(responder, timeout_ms) : -1;
     puts(rc == 0 ? "serving" : evbus_last_error());
     fflush(stdout);
     while (rc == 0 && getchar() != EOF)
         continue;
-    evbus_unsubscribe(sub);
     return rc != 0;
 }
 
 static int both(evbus *bus, char **unused)
 {
     (void)unused;
-    evbus_sub *sub = evbus_subscribe(bus, "text.upper", NULL, on_request, bus);
-    int failed = ask(bus, "hello");
-    evbus_unsubscribe(sub);
-    return failed;
+    responder = evbus_subscribe(bus, "text.upper", NULL, on_request, bus);
+    return ask(bus, "hello");
 }
 
 int main(int argc, char **argv)
@@ -114,6 +112,8 @@ int main(int argc, char **argv)
         fprintf(stderr, "%s\n", evbus_last_error());
         failed = 1;
     }
+    if (responder)
+        evbus_unsubscribe(responder);
     evbus_free(bus);
     return failed;
 }

@@ -22,12 +22,15 @@ int main(void)
     evbus_sub *sub = evbus_subscribe(bus, "task.*", NULL, on_task, NULL);
     if (!sub)
         return fail();
-    if (evbus_publish(bus, "task.created", "{\"id\":7}") < 0)
-        return fail();
-    if (evbus_flush(bus, 3000) < 0) /* waits for Redis, if one is configured */
-        return fail();
-    int status = evbus_close(bus, 3000) < 0 ? fail() : 0; /* waits for the handler */
-    evbus_unsubscribe(sub);
+
+    int status = 0;
+    if (evbus_publish(bus, "task.created", "{\"id\":7}") < 0 ||
+        evbus_flush(bus, 3000) < 0) /* waits for Redis, if one is configured */
+        status = fail();
+
+    if (evbus_close(bus, 3000) < 0) /* waits for the handler */
+        status = fail();
+    evbus_unsubscribe(sub); /* waits for it even if closing has timed out */
     evbus_free(bus);
     return status;
 }

@@ -141,7 +141,7 @@ X(OUTBOX_FULL, "outbox.full", CHOICE, "drop-oldest|drop-newest|reject|off", 0, 0
   "Redis is unreachable")
 X(OUTBOX_FILE, "outbox.file", TEXT, NULL, 0, 4096, "", false, "",
   "file that persists the outbox, so that the next process sends what this one could not; "
-  "preallocated to outbox.bytes")
+  "preallocated to outbox.bytes plus one eighth")
 X(OUTBOX_SYNC, "outbox.sync", CHOICE, "none|interval|always", 0, 0, "interval", false, "",
   "when outbox.file is synced to survive a power failure: within a second (interval), or before "
   "publishing returns (always). The file always survives a process crash")

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Follows the tutorial, evbus(7), block by block, on a free port. A block whose first line names a file is saved, a diff
 # is applied, `sh` is run, and the lines of `text` must then appear in the output. B is the build folder; CC, CPPFLAGS,
-# CFLAGS and LDFLAGS are those of the library.
+# CFLAGS and LDFLAGS are those of the library. It begins with the README's program.
 set -u
 top=$PWD
 build=$(cd "${B:-build}" && pwd) || exit 1
@@ -49,6 +49,24 @@ printed() { # printed TEXT; a query is repeated, because it may have come before
 
 or_output() { "$@" || ! cat output; }
 logs_nothing() { ! grep 'Z warning evbus' output | grep -vF "$stall_warning"; }
+
+# The handler of the README's program waits for the end of its input, which comes only after closing has timed out.
+build_slow_hello() {
+    # shellcheck disable=SC2046
+    fenced README.md c | sed 's/(void)sub, (void)user;/& getchar();/' | sed '/^evbus_subscribe/,$d' >"$work/hello.c" &&
+        cc "$work/hello.c" $(pkg-config --cflags --libs evbus) -o "$work/hello"
+}
+
+slow_hello_finishes() { # slow_hello_finishes URL
+    local said errors=$work/hello.err timed_out='still closing after'
+    : >"$errors"
+    said=$(EVBUS_REDIS_URL=$1 "$work/hello" < <(until_true grep "$timed_out" "$errors" >/dev/null) 2>>"$errors")
+    [[ $? = 1 && $said = 'task.created 7' ]] && grep -q "$timed_out" "$errors" || ! cat "$errors"
+}
+
+check "the README's program compiles" build_slow_hello
+check 'it reports the timeout, and lets a slow handler finish' slow_hello_finishes ''
+check 'also if the handler makes the flush time out' slow_hello_finishes memory://
 
 export EVBUS_REDIS_URL=unix://$work/no-server # the README leaves a URL in the shell
 mkdir "$work/blocks" && cd "$work" || exit 1

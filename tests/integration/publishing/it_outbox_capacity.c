@@ -1,4 +1,4 @@
-/* it_outbox_capacity.c - with the default settings, the outbox holds what the manual says. */
+/* it_outbox_capacity.c - with the default settings, the outbox holds what the README says. */
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -7,20 +7,20 @@
 
 enum { SOON = 60000 };
 
-static int figure_in_manual(void)
+static int figure_in_readme(void)
 {
     static char text[65536];
     int thousands = 0;
-    FILE *page = fopen("man/evbus_failures.7.md", "re");
+    FILE *page = fopen("README.md", "re");
     ck_assert(page && fread(text, 1, sizeof text - 1, page) > 0 && fclose(page) == 0);
-    const char *at = strstr(text, "1 KB, so that is ");
-    ck_assert(at && sscanf(at, "1 KB, so that is %d,000 events", &thousands) == 1);
+    const char *at = strstr(text, "64 MiB (about ");
+    ck_assert(at && sscanf(at, "64 MiB (about %d,000 small events", &thousands) == 1);
     return thousands * 1000;
 }
 
 START_TEST(small_events_outlast_an_outage)
 {
-    int count = figure_in_manual();
+    int count = figure_in_readme();
     struct server *server = server_plan(false, NULL);
     evbus *bus = server_bus(server, "bus.name", "shop", "outbox.age", "1h", NULL);
     for (int i = 0; i < count; i++)
