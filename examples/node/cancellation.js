@@ -2,7 +2,7 @@
 'use strict';
 const { performance } = require('node:perf_hooks');
 const { clearTimeout, setTimeout } = require('node:timers');
-const { LONGEST } = require('./native.js');
+const { LONGEST } = require('./times.js');
 
 /** How often a leader's handler checks its leadership, in milliseconds. */
 const LEADER_CHECK = 50;
@@ -17,9 +17,12 @@ const LEADER_CHECK = 50;
 
 class Cancellation {
   #controller = new AbortController();
-  signal = this.#controller.signal;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
+
+  get signal() {
+    return this.#controller.signal;
+  }
 
   /** @param {Limits} limits */
   watch(limits) {
@@ -39,12 +42,20 @@ class Cancellation {
 
   stopWatching() {
     clearTimeout(this.#timer);
+    this.#timer = undefined; // it has the AsyncLocalStorage state of the program
   }
 
-  /** @param {unknown} reason */
+  /** @param {any} reason */
   abort(reason) {
     this.stopWatching();
+    if (this.signal.aborted) return;
     this.#controller.abort(reason);
+
+    // Only the reason may stay, or an abandoned loop could never be collected. The signal refers to its listeners,
+    // and an error refers to the objects in its stack trace until that is read.
+    this.#controller = new AbortController();
+    this.#controller.abort(reason);
+    void reason?.stack;
   }
 }
 

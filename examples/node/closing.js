@@ -3,14 +3,18 @@
 const { performance } = require('node:perf_hooks');
 const { clearTimeout, setImmediate, setTimeout } = require('node:timers');
 const { ERROR } = require('./log.js');
-const { C, ETIMEDOUT, EvbusError, lastError, LONGEST, timedOut } = require('./native.js');
+const { C, ETIMEDOUT, EvbusError, lastError, timedOut } = require('./native.js');
 const { buses } = require('./owned.js');
+const { LONGEST } = require('./times.js');
 
 /** After the deadline: how long Redis has to take the returned events and the checkpoints, in milliseconds. */
 const GRACE = 250;
 
 /** How long a bus may send when the process exits, in milliseconds. */
 const EXIT_TIMEOUT = 5000;
+
+/** The exit statuses that are no crash. Frameworks such as Next.js exit with 130 at SIGINT and 143 at SIGTERM. */
+const STOPS = [0, 130, 143];
 
 /**
  * Whether a promise is fulfilled before a time.
@@ -41,7 +45,7 @@ async function closeBus(bus, answers, subscriptions, timeout) {
   const inTime = await isDoneBy(Promise.all(kept.map(({ closed }) => closed)), end);
 
   // The shortest timeout limits the library's wait for a first connection, and the last its wait for handlers.
-  answers.ask('evbus_queue_close_bus', [Math.min(Math.ceil(timeout), LONGEST)], () => {}).catch(() => {});
+  answers.ask('evbus_queue_close_bus', [Math.min(timeout, LONGEST)], () => {}).catch(() => {});
   // The deadline is applied here: the library would stop waiting for handlers a second before it.
   const closed = answers.ask('evbus_queue_close_bus', [LONGEST], () => {});
   setImmediate(() => subscriptions.forEach((subscription) => subscription.closeIfUnused()));
@@ -92,7 +96,8 @@ function crash({ handle, subscriptions, log }) {
 // unknown, and the group finds it when it takes them over.
 process.on('exit', (code) => {
   const all = [...atExit.values()].flatMap(({ subscriptions }) => [...subscriptions]);
-  const suspects = code ? all.reduce((sum, { attemptsRunning }) => sum + attemptsRunning, 0) : 0;
+  const isCrash = !STOPS.includes(Number(code ?? 0));
+  const suspects = isCrash ? all.reduce((sum, { attemptsRunning }) => sum + attemptsRunning, 0) : 0;
   for (const bus of atExit.values()) {
     if (suspects > 1 && [...bus.subscriptions].some(({ hasRunningJobs }) => hasRunningJobs)) crash(bus);
     else closeNow(bus, suspects === 1 ? `the process exited with status ${code}` : undefined);

@@ -1,8 +1,9 @@
 // correlation.js - the correlation id of an asynchronous context.
 'use strict';
 const { AsyncLocalStorage } = require('node:async_hooks');
+const { text, wrongType } = require('./arguments.js');
 const { currentInput, trigger } = require('./inputs.js');
-const { C, check, text } = require('./native.js');
+const { C, check } = require('./native.js');
 
 /** Node.js tracks promises for it only after its first use. @type {AsyncLocalStorage<string | undefined>} */
 const scope = new AsyncLocalStorage();
@@ -25,6 +26,7 @@ function checkId(id) {
 
 /** @type {typeof import('./evbus.js').withCorrelation} */
 function withCorrelation(id, fn) {
+  if (typeof fn !== 'function') throw wrongType('the second argument of withCorrelation()', 'a function', fn);
   if (id === undefined || id === null) return scope.getStore() ? scope.run(undefined, fn) : fn();
   checkId(id);
   return scope.run(id, fn);

@@ -3,6 +3,7 @@
 const { performance } = require('node:perf_hooks');
 const { setImmediate } = require('node:timers');
 const { Cancellation } = require('./cancellation.js');
+const { forget, whenLost } = require('./lost.js');
 const { C, check, EINVAL, ENOENT, EvbusError } = require('./native.js');
 const { sendEvent } = require('./outgoing.js');
 const { BATCH } = require('./queue.js');
@@ -27,6 +28,10 @@ class Delivery {
   isRefused = false;
   isReturned = false;
   isPostponed = false;
+  /** It ends when the program loses its event. */
+  isWatched = false;
+  /** The loop that took it can never continue. */
+  isAbandoned = false;
   /** Shutdown has taken it from the program, whose result is then ignored. */
   isRevoked = false;
   /** @type {import('./outgoing.js').CauseIds | undefined} */
@@ -95,6 +100,10 @@ class Delivery {
     this.#cancellation?.stopWatching();
   }
 
+  get warn() {
+    return this.#deliveries.warn;
+  }
+
   get isJob() {
     return this.#deliveries.isGroup;
   }
@@ -123,6 +132,7 @@ class Delivery {
       check(result);
       this.markCompleted();
       this.isCompletedByProgram = true;
+      this.#deliveries.countResult(call);
     } finally {
       // Finishing would acknowledge an event whose result was invalid.
       if (this.#deliveries.isManual && result !== EINVAL) this.#deliveries.finish(this);
@@ -141,14 +151,14 @@ class Delivery {
    * @param {import('./evbus.js').EventFields} fields
    */
   reply(type, data, fields) {
-    const bus = this.#deliveries.bus.handle;
-    sendEvent(type, data, fields, (reply) => check(C.evbus_reply(bus, this.#live(), reply)));
+    const bus = this.#deliveries.busHandle;
+    sendEvent(type, data, fields, this.warn, (reply) => check(C.evbus_reply(bus, this.#live(), reply)));
     this.isReplied = true;
   }
 
   /** @param {string} reason */
   refuse(reason) {
-    check(C.evbus_reply_error(this.#deliveries.bus.handle, this.#live(), reason));
+    check(C.evbus_reply_error(this.#deliveries.busHandle, this.#live(), reason));
     this.isReplied = this.isRefused = true;
   }
 
@@ -158,9 +168,6 @@ class Delivery {
   }
 }
 
-/** @type {FinalizationRegistry<() => void>} */
-const forgotten = new FinalizationRegistry((drop) => drop());
-
 class Deliveries {
   /** In no order; a Set would be slower. @type {Delivery[]} */
   #open = [];
@@ -169,15 +176,20 @@ class Deliveries {
   #count = 0;
   #isFlushDue = false;
   #onEmpty;
+  /** Weak, because the program may keep an event for longer than its bus. */
+  #bus;
+  /** How many events do not count towards the option `limit`, because they come again. */
+  repeats = 0;
 
   /**
-   * @param {{ handle: bigint }} bus
+   * @param {import('./subscription.js').Host} host
    * @param {ReturnType<typeof import('./options.js').readOptions>} options
    * @param {((fence: number) => boolean) | undefined} isDeposed for a leader: whether this term has ended
    * @param {() => void} onEmpty called when the last event in flight has ended
    */
-  constructor(bus, { isManual, isRetried, countsDrops, isGroup, isClaimed, timeout }, isDeposed, onEmpty) {
-    this.bus = bus;
+  constructor(host, { isManual, isRetried, countsDrops, isGroup, isClaimed, timeout }, isDeposed, onEmpty) {
+    this.#bus = new WeakRef(host.bus);
+    this.warn = host.warn;
     this.isManual = isManual;
     this.isRetried = isRetried;
     this.countsDrops = countsDrops;
@@ -186,6 +198,23 @@ class Deliveries {
     this.timeout = timeout;
     this.isDeposed = isDeposed;
     this.#onEmpty = onEmpty;
+  }
+
+  get busHandle() {
+    return this.#bus.deref()?.handle ?? null;
+  }
+
+  /** Lets go of the subscription, which has ended. The program may still have its events. */
+  detach() {
+    this.flush();
+    this.#onEmpty = () => {};
+    this.isDeposed = undefined;
+  }
+
+  /** @param {unknown} call the library's function with which the program has completed an event */
+  countResult(call) {
+    const isRetriedInPlace = call === C.evbus_event_fail && this.isRetried && !this.isGroup;
+    if (isRetriedInPlace || call === C.evbus_event_return || call === C.evbus_event_postpone) this.repeats++;
   }
 
   get size() {
@@ -209,7 +238,8 @@ class Deliveries {
    * @param {Delivery} delivery
    */
   watch(event, delivery) {
-    forgotten.register(event, () => this.drop(delivery, 'the program did not acknowledge it'));
+    delivery.isWatched = true;
+    whenLost(event, delivery, () => this.drop(delivery, 'the program did not acknowledge it'));
   }
 
   /**
@@ -221,6 +251,7 @@ class Deliveries {
     this.#finished[this.#count++] = delivery.handle;
     delivery.handle = null;
     delivery.markCompleted();
+    if (delivery.isWatched) forget(delivery);
     const last = /** @type {Delivery} */ (this.#open.pop());
     if (last !== delivery) this.#open[(last.index = delivery.index)] = last;
     if (this.#count === BATCH) this.flush();
@@ -261,7 +292,7 @@ class Deliveries {
     if (handle === null) return;
     const refuses = !isReplied && C.evbus_event_is_last_attempt(handle) === 1;
     if (!refuses && !isRefused) return this.fail(delivery, reason);
-    if (refuses) C.evbus_reply_error(this.bus.handle, handle, reason);
+    if (refuses) C.evbus_reply_error(this.busHandle, handle, reason);
     if (this.isClaimed) return this.finish(delivery); // only an acknowledgement ends a claim's retries
     if (isRefused) C.evbus_event_reject(handle, reason);
     this.fail(delivery, reason);
@@ -287,6 +318,17 @@ class Deliveries {
     if (delivery.handle === null) return;
     if (this.countsDrops) C.evbus_event_fail(delivery.handle, -1, reason);
     this.revoke(delivery);
+  }
+
+  /**
+   * Takes it from the program, and aborts its signal.
+   * @param {Delivery} delivery
+   * @param {string} [failure] it has failed for this reason; otherwise it is returned
+   */
+  giveUp(delivery, failure) {
+    if (failure) this.drop(delivery, failure);
+    else this.revoke(delivery);
+    delivery.abort(new DOMException(failure ?? 'closing no longer waits for this event', 'AbortError'));
   }
 }
 

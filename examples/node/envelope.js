@@ -1,30 +1,53 @@
 // envelope.js - events as the JSON of evbus_protocol(7), and publishing them again.
 'use strict';
-const { Event, readEvents } = require('./event.js');
-const { C, check, givenEntries, takeText } = require('./native.js');
-const { causeIds, RawJson, RECORDED_CAUSE, sendEvent } = require('./outgoing.js');
+const { givenEntries, jsonBytes } = require('./arguments.js');
+const { checkChanges, Event, readEvents } = require('./event.js');
+const { warnOnStderr } = require('./log.js');
+const { C, check, takeText } = require('./native.js');
+const { causeIds, RawJson, RECORDED_CAUSE, sendEvent, toFields } = require('./outgoing.js');
+const { isGiven } = require('./times.js');
 
-/** @typedef {import('./evbus.js').PublishOptions} Options */
+const OPTIONS = {
+  name: 'the options of an event',
+  example: '{ ttl: 5000 }',
+  callback: 'await publishConfirmed() for the result',
+};
 
 /**
- * The arguments (type, data, options) as they are, or their equivalent for (event, options).
- * @param {string | import('./evbus.js').Event} event
- * @param {any} [second]
- * @param {Options} [options]
- * @returns {[string, unknown, Options]}
+ * A received attribute with a type is JSON text. One that the program has assigned can be any value.
+ * @param {string} text
  */
-function toParts(event, second, options = {}) {
-  if (!(event instanceof Event)) return [/** @type {string} */ (event), second, options];
+function fromText(text) {
+  try {
+    JSON.parse(text);
+    return new RawJson(text);
+  } catch {
+    return text;
+  }
+}
+
+/**
+ * The type, data and options for the arguments (type, data, options) or (event, options).
+ * @param {any[]} parts
+ * @param {import('./log.js').Warn} warn
+ * @returns {[string, unknown, import('./evbus.js').PublishOptions]}
+ */
+function toParts(parts, warn) {
+  const event = parts[0];
+  if (!(event instanceof Event))
+    return [event, parts[1], parts.length > 2 ? toFields(OPTIONS, parts.slice(2), warn) : {}];
+
+  checkChanges(event, warn);
   const { type, bytes, isJson, id, version, source, correlation, time, ttl, typedAttributes } = event;
   // From their text, because decoding rounds large numbers.
   const attributes = Object.fromEntries(
     Object.entries(event.attributes).map(([name, text]) => [
       name,
-      typedAttributes[name] === text ? text : new RawJson(text),
+      typedAttributes[name] === text ? text : fromText(text),
     ]),
   );
   const fields = { id, version, source: source || undefined, correlation, time, ttl, attributes };
-  const given = Object.fromEntries(givenEntries(second));
+  const given = Object.fromEntries(givenEntries(toFields(OPTIONS, parts.slice(1), warn)));
   if (given.cause) {
     // A new cause replaces the flow in which the event was received.
     const { traceparent, tracestate } = given.cause.attributes;
@@ -45,7 +68,7 @@ function toParts(event, second, options = {}) {
  * @param {(event: bigint) => T} read
  */
 function parse(envelope, read) {
-  const bytes = Buffer.from(envelope);
+  const bytes = jsonBytes('the envelope', envelope);
   const event = check(C.evbus_event_from_json(bytes.length > 0 ? bytes : '', bytes.length)); // never NULL
   try {
     return read(event);
@@ -57,13 +80,13 @@ function parse(envelope, read) {
 /** @param {bigint} event */
 const format = (event) => takeText(C.evbus_event_to_json(event));
 
-/** @param {Parameters<typeof toParts>} parts */
+/** @param {unknown[]} parts */
 function toEnvelope(...parts) {
-  const [type, data, fields] = toParts(...parts);
-  if (fields.delay !== undefined || fields.due !== undefined)
+  const [type, data, fields] = toParts(parts, warnOnStderr);
+  if (isGiven(fields.delay) || isGiven(fields.due))
     throw new TypeError('an envelope cannot hold delay or due: pass them to publish()');
   if (data instanceof RawJson) JSON.parse(data.bytes.toString()); // the library checks it only when publishing
-  const draft = sendEvent(type, data, fields, format, fields.cause && causeIds(fields.cause));
+  const draft = sendEvent(type, data, fields, warnOnStderr, format, fields.cause && causeIds(fields.cause));
   return parse(draft, format); // parsing generates a missing id and time
 }
 

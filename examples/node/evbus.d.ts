@@ -1,5 +1,17 @@
 // evbus.d.ts - what this package offers. Times without a unit are in milliseconds. A setting, option or
-// attribute that is undefined counts as not given.
+// attribute that is undefined counts as not given, and so does an option or a time that is null.
+
+/**
+ * Milliseconds, also as a string; a string with a unit (ms, s, m, h or d), such as "30s"; or a Date, for the time until
+ * then. A timeout beyond the library's range, such as Infinity, means the maximum: a day for a request.
+ */
+export type Duration = number | string | Date;
+
+/** Options as a call accepts them. */
+type Given<Options> = {
+  [Name in keyof Options]: Options[Name] | null | (Name extends keyof Wider ? Wider[Name] : never);
+};
+type Wider = { ttl: Duration; delay: Duration; poll: false };
 
 /** Settings by their names in evbus_config(5), such as { 'redis.url': 'redis://127.0.0.1' }. */
 export type Settings = Record<string, string | number | boolean | undefined>;
@@ -316,21 +328,21 @@ export class Event<Data = any, Type extends string = string> {
    */
   ack(): void;
   /** A group's event has failed, and comes again after the delay. Default: the setting group.retry.delay. */
-  nack(delay?: number): void;
+  nack(delay?: Duration | null): void;
   /** The same with a reason, which the dead letter has after the last attempt. Throwing has this effect. */
-  fail(reason?: unknown, delay?: number): void;
+  fail(reason?: unknown, delay?: Duration | null): void;
   /** The event has failed, and a group does not retry it: it becomes a dead letter now. */
   reject(reason?: unknown): void;
   /** The work was not started or was cancelled. The event is redelivered, and no attempt is counted. */
   return(): void;
   /**
-   * Redelivers a group's job after `delay` milliseconds. It has not failed, and no attempt is counted. Every event of
-   * this package has the method; it is optional for objects that stand in for events.
+   * Redelivers a group's job after `delay`, at most 24.8 days. It has not failed, and no attempt is counted. Every event
+   * of this package has the method; it is optional for objects that stand in for events.
    */
-  postpone?(delay: number): void;
+  postpone?(delay: Duration): void;
 
   /** Replies to a request, before its handler ends or, with `ack: 'manual'`, before it is completed. */
-  reply(data?: unknown, fields?: EventFields): void;
+  reply(data?: unknown, fields?: Given<EventFields>): void;
   /** Answers a request with an error. */
   refuse(reason: unknown): void;
   toJSON(): Record<string, any>;
@@ -340,7 +352,7 @@ export class Event<Data = any, Type extends string = string> {
  * An event as the JSON of evbus_protocol(7), to store or forward. A missing id or time is generated now, so every attempt
  * to publish the envelope uses the same. With `cause`, it records that event's id. System events are refused.
  */
-export function toEnvelope(type: string, data?: unknown, fields?: EventFields): string;
+export function toEnvelope(type: string, data?: unknown, fields?: Given<EventFields>): string;
 export function toEnvelope(event: Event): string;
 
 /** The event of an envelope, for publish(). Accepts any JSON object with a "type"; see evbus_event_from_json(3). */
@@ -355,7 +367,7 @@ export function fromEnvelope(envelope: string | Uint8Array): Event;
 export interface Subscription<Received = Event> extends AsyncIterable<Received> {
   readonly pattern: string;
   /** Waits until Redis has confirmed the subscription. Default: 5 seconds. */
-  ready(timeout?: number): Promise<void>;
+  ready(timeout?: Duration | null): Promise<void>;
   /** After close(), the values at that moment. */
   stats(): SubscriptionStats;
   /** Takes no more events. Those in flight can still be completed. */
@@ -386,8 +398,8 @@ type ReplyOf<Entry> = 0 extends 1 & Entry
 /** The arguments after the type. Data is required unless it may be undefined. */
 type Sent<Events, Type extends keyof Events, Options> =
   undefined extends DataOf<Events[Type]>
-    ? [data?: DataOf<Events[Type]>, options?: Options]
-    : [data: DataOf<Events[Type]>, options?: Options];
+    ? [data?: DataOf<Events[Type]>, options?: Given<Options>]
+    : [data: DataOf<Events[Type]>, options?: Given<Options>];
 
 type PatternIn<Events> =
   | TypeIn<Events>
@@ -434,7 +446,7 @@ type Replied<Events, Pattern> = [string, 0] extends [keyof Events, 1 & Events[ke
 /** With the option `poll` or `leader`, a subscription also receives "evbus.poll". */
 type Polled<Events, Poll> = string extends keyof Events
   ? never
-  : Poll extends undefined
+  : Poll extends undefined | null | false
     ? never
     : Event<{ reason: string; since?: string }, 'evbus.poll'>;
 
@@ -447,16 +459,16 @@ type Polled<Events, Poll> = string extends keyof Events
  * `{ 'task.created': { id: number }; 'price.of': (item: string) => number }`. Nothing is checked at run time.
  */
 export class Bus<Events extends Untyped = Untyped> {
-  /** Does not wait for Redis. With settings, the environment is ignored unless `env` is set. */
-  constructor(settings?: Settings, options?: BusOptions);
+  /** Does not wait for Redis. A string is the setting redis.url. With settings, the environment is ignored unless `env` is set. */
+  constructor(settings?: Settings | string | null, options?: BusOptions);
 
   /** Called when a handler of on() has thrown or its promise was rejected. By default the error is logged. */
   onerror: (error: unknown, event: Event) => void;
 
   /** Publishes an event, without waiting. Data: what JSON can express, RawJson, or a Uint8Array or ArrayBuffer. */
   publish<Type extends TypeIn<Events>>(type: Type, ...rest: Sent<Events, Type, PublishOptions>): void;
-  /** Publishes a received or parsed event with its id, time, attributes and `bytes` unchanged. */
-  publish(event: Event, options?: DeliveryOptions): void;
+  /** Publishes a received or parsed event with its id, time, attributes and `bytes`. Changes to `data` are not sent. */
+  publish(event: Event, options?: Given<DeliveryOptions>): void;
 
   /**
    * Like publish(), but waits for room for up to the setting publish.wait, as publishConfirmed() does. With that
@@ -467,7 +479,7 @@ export class Bus<Events extends Untyped = Untyped> {
     type: Type,
     ...rest: Sent<Events, Type, WaitingOptions>
   ): Promise<void>;
-  publishWaiting(event: Event, options?: Omit<WaitingOptions, keyof EventFields>): Promise<void>;
+  publishWaiting(event: Event, options?: Given<Omit<WaitingOptions, keyof EventFields>>): Promise<void>;
 
   /**
    * Publishes an event and waits until Redis has it. Fulfilled with the number of connections and groups that got it, or
@@ -477,12 +489,12 @@ export class Bus<Events extends Untyped = Untyped> {
     type: Type,
     ...rest: Sent<Events, Type, ConfirmOptions>
   ): Promise<number>;
-  publishConfirmed(event: Event, options?: Omit<ConfirmOptions, keyof EventFields>): Promise<number>;
+  publishConfirmed(event: Event, options?: Given<Omit<ConfirmOptions, keyof EventFields>>): Promise<number>;
 
   /** `for await (const event of bus.subscribe('task.*'))` */
   subscribe<Pattern extends PatternIn<Events>, Poll = undefined, Leader = undefined>(
     pattern: Pattern,
-    options?: SubscribeOptions & { poll?: Poll; leader?: Leader },
+    options?: Given<SubscribeOptions> & { poll?: Poll; leader?: Leader },
   ): Subscription<EventFor<Events, Pattern> | Polled<Events, Poll | Leader>>;
 
   /**
@@ -493,13 +505,13 @@ export class Bus<Events extends Untyped = Untyped> {
   on<Pattern extends PatternIn<Events>, Poll = undefined, Leader = undefined>(
     pattern: Pattern,
     handler: (event: EventFor<Events, Pattern> | Polled<Events, Poll | Leader>) => unknown,
-    options?: HandlerOptions & { poll?: Poll; leader?: Leader },
+    options?: Given<HandlerOptions> & { poll?: Poll; leader?: Leader },
   ): Subscription;
 
   /** Publishes a request and waits for the reply. Default for the timeout: the setting request.timeout. */
   request<Type extends TypeIn<Events>>(
     type: Type,
-    ...rest: Sent<Events, Type, EventFields & { timeout?: number | undefined }>
+    ...rest: Sent<Events, Type, EventFields & { timeout?: Duration | undefined }>
   ): Promise<Event<ReplyOf<Events[Type]>>>;
 
   /**
@@ -509,11 +521,11 @@ export class Bus<Events extends Untyped = Untyped> {
   respond<Pattern extends PatternIn<Events>>(
     pattern: Pattern,
     handler: (request: EventFor<Events, Pattern>) => Replied<Events, Pattern>,
-    options?: Omit<HandlerOptions, 'ack'>,
+    options?: Given<Omit<HandlerOptions, 'ack'>>,
   ): Subscription;
 
   /** Past events, the newest first. */
-  history(query?: HistoryQuery): Promise<Event[]>;
+  history(query?: Given<HistoryQuery>): Promise<Event[]>;
 
   /** Takes back an event that was published with a delay. false: none waits under that id. */
   cancel(type: string, id: string): Promise<boolean>;
@@ -522,7 +534,7 @@ export class Bus<Events extends Untyped = Untyped> {
   flush(): Promise<void>;
 
   /** Claims a key that only one bus holds at a time. false: another one does. Default for ttl: claim.ttl. */
-  claim(key: string, ttl?: number): Promise<boolean>;
+  claim(key: string, ttl?: Duration | null): Promise<boolean>;
   release(key: string): void;
 
   /**
@@ -533,7 +545,7 @@ export class Bus<Events extends Untyped = Untyped> {
   dropDead(letter: Event): Promise<boolean>;
 
   /** The groups of the types that match the pattern. Default: all. */
-  groups(pattern?: string): Promise<GroupStats[]>;
+  groups(pattern?: string | null): Promise<GroupStats[]>;
   /** See evbus_group_pause(3) for these five. false: nothing changed. */
   pauseGroup(type: string, group: string): Promise<boolean>;
   resumeGroup(type: string, group: string): Promise<boolean>;
@@ -544,7 +556,7 @@ export class Bus<Events extends Untyped = Untyped> {
   deleteGroup(type: string, group: string): Promise<number>;
 
   /** One page of jobs. */
-  jobs(query?: JobQuery): Promise<JobPage>;
+  jobs(query?: Given<JobQuery>): Promise<JobPage>;
   /** Runs a scheduled, retrying or dead job now, by its `ref`. False if it has moved since it was listed. */
   runJob(ref: string): Promise<boolean>;
   /** Removes a job by its `ref`. False if it has moved; rejected with EVBUS_EREMOTE while it is in flight. */
@@ -555,10 +567,10 @@ export class Bus<Events extends Untyped = Untyped> {
   /** Deletes a checkpoint. Rejected with EVBUS_ENOENT if there is none, or EVBUS_EREMOTE while a process holds it. */
   deleteDurable(name: string): Promise<void>;
   /** The status of every connected bus. Waits for answers up to `wait`, by default the setting request.timeout. */
-  services(wait?: number): Promise<Services>;
+  services(wait?: Duration | null): Promise<Services>;
 
   /** Waits until Redis is connected and has confirmed all subscriptions. Default: 5 seconds. */
-  connected(timeout?: number): Promise<void>;
+  connected(timeout?: Duration | null): Promise<void>;
 
   /** Connects now, even if the bus has given up. */
   reconnect(): void;
@@ -584,7 +596,7 @@ export class Bus<Events extends Untyped = Untyped> {
    * if something was left then. The `signal` of events still in flight is then aborted. Until then, handlers can publish and
    * reply. Inside a handler, do not wait for it.
    */
-  close(timeout?: number): Promise<void>;
+  close(timeout?: Duration | null): Promise<void>;
 
   /** Its address in the library, for functions of evbus.h that this package lacks: call them with koffi. */
   readonly handle: bigint;
@@ -610,7 +622,7 @@ export class TestStore {
   outage(options?: { silent?: boolean }): void;
   restore(): void;
   /** Delays everything that the store sends. */
-  delay(ms: number): void;
+  delay(ms: Duration): void;
   /** Runs the next `count` commands that publish, but disconnects instead of replying. */
   loseAnswers(count: number): void;
   /**

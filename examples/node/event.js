@@ -1,11 +1,15 @@
 // event.js - received events. They are plain values, copied from the library a batch at a time.
 'use strict';
 const { inspect, types } = require('node:util');
-const { C, ENOENT, EvbusError, LONGEST, toMs } = require('./native.js');
+const { C, ENOENT, EvbusError } = require('./native.js');
+const { toFields } = require('./outgoing.js');
+const { limitDelay, looksLikeDuration, toMs, toRequiredMs } = require('./times.js');
 const { unpack } = require('./unpack.js');
 
 /** @typedef {import('./evbus.js').Event} Api */
 /** @typedef {InstanceType<typeof import('./delivery.js').Delivery>} Delivery */
+
+const REPLY_OPTIONS = { name: 'the options of reply()', example: "{ version: '2.0' }" };
 
 const origins = /** @type {const} */ (['local', 'redis', 'replay']);
 
@@ -24,6 +28,7 @@ const SMALL = 1024;
  * Makes `data` the value of the JSON. If that is invalid, reading `data` throws.
  * @param {{ data: unknown }} event
  * @param {Buffer} json
+ * @returns {(() => boolean) | undefined} if decoding is put off: whether `data` is still unused
  */
 function decode(event, json) {
   try {
@@ -39,17 +44,45 @@ function decode(event, json) {
       known = { value };
     },
   });
+  return () => known === undefined;
+}
+
+/**
+ * Whether a value is that of a JSON text.
+ * @param {unknown} value
+ * @param {string} json
+ */
+function matchesJson(value, json) {
+  try {
+    const encoded = JSON.stringify(value);
+    return encoded === json || encoded === JSON.stringify(JSON.parse(json));
+  } catch {
+    return false;
+  }
 }
 
 /** The delivery of an event that came from a subscription. @type {(event: unknown) => Delivery | undefined} */
 let deliveryOf;
 
+/**
+ * Warns of the program's changes to an event that publishing does not send.
+ * @type {(event: Event, warn: import('./log.js').Warn) => void}
+ */
+let checkChanges;
+
 /** @implements {Api} */
 class Event {
   #delivery;
+  /** @type {AbortSignal | undefined} */
+  #signal;
+  #receivedBytes;
+  /** Only if some have a type; otherwise `typedAttributes` is the same object as `attributes`. */
+  #receivedAttributes;
+  #isDataUnused;
 
   static {
     deliveryOf = (event) => (event instanceof Event && #delivery in event ? event.#delivery : undefined);
+    checkChanges = (event, warn) => #delivery in event && event.#checkChanges(warn);
   }
 
   /**
@@ -91,7 +124,45 @@ class Event {
     this.#delivery = delivery;
     /** An own property, because structuredClone() skips those of the prototype. @type {any} */
     this.data = bytes;
-    if (bytes && isJson) decode(this, bytes);
+    if (bytes && isJson) this.#isDataUnused = decode(this, bytes);
+    this.#receivedBytes = bytes;
+    if (fields.typed) this.#receivedAttributes = { ...this.attributes };
+  }
+
+  /** @param {import('./log.js').Warn} warn */
+  #checkChanges(warn) {
+    if (this.#hasUnsentData())
+      warn(
+        'event.data',
+        this.data,
+        'was changed, but the received data is sent; pass the type and the data instead of the event',
+      );
+    if (this.#hasUnsentAttributes())
+      warn(
+        'event.typedAttributes',
+        this.typedAttributes,
+        'was changed, but is not sent; pass the option attributes',
+      );
+    for (const name of ['cause', 'delay', 'due']) {
+      if (name in this)
+        warn(`event.${name}`, Reflect.get(this, name), `is not sent; pass the option ${name}`);
+    }
+  }
+
+  #hasUnsentData() {
+    const { bytes } = this;
+    if (bytes !== this.#receivedBytes || this.#isDataUnused?.() || this.data === bytes) return false;
+    return !(bytes && this.isJson && matchesJson(this.data, bytes.toString()));
+  }
+
+  #hasUnsentAttributes() {
+    const received = this.#receivedAttributes;
+    if (!received) return false;
+
+    return Object.keys({ ...received, ...this.typedAttributes }).some((name) => {
+      const [text, value] = [received[name], this.typedAttributes[name]];
+      return this.attributes[name] === text && value !== text && !matchesJson(value, text);
+    });
   }
 
   get handle() {
@@ -101,7 +172,8 @@ class Event {
 
   /** @type {Api['signal']} */
   get signal() {
-    return this.#delivery?.signal(this.attributes['evbus.fence']) ?? new AbortController().signal;
+    this.#signal ??= this.#delivery?.signal(this.attributes['evbus.fence']);
+    return this.#signal ?? new AbortController().signal;
   }
 
   /** @type {Api['ack']} */
@@ -118,9 +190,10 @@ class Event {
   }
 
   /** @type {Api['fail']} */
-  fail(reason, delay = -1) {
-    const ms = Math.min(toMs('the delay', delay), LONGEST);
-    this.#inFlight().complete(C.evbus_event_fail, ms, reason === undefined ? null : toReason(reason));
+  fail(reason, delay) {
+    const delivery = this.#inFlight();
+    const ms = limitDelay(toMs('the delay', delay, delivery.warn) ?? -1, delivery.warn);
+    delivery.complete(C.evbus_event_fail, ms, reason === undefined ? null : toReason(reason));
   }
 
   /** @type {Api['reject']} */
@@ -128,21 +201,25 @@ class Event {
     this.#inFlight().complete(C.evbus_event_reject, reason === undefined ? null : toReason(reason));
   }
 
-  /** @type {Api['return']} */
-  return() {
+  /** @param {unknown[]} extra */
+  return(...extra) {
     const delivery = this.#inFlight();
+    if (looksLikeDuration(extra[0]))
+      delivery.warn('the argument of return()', extra[0], 'is ignored; call postpone() for a delay');
     delivery.complete(C.evbus_event_return);
     delivery.isReturned = true;
   }
 
-  /** @param {number} delay */
+  /** @param {import('./evbus.js').Duration} delay */
   postpone(delay) {
-    this.#inFlight().postpone(Math.max(-LONGEST, Math.min(toMs('the delay', delay), LONGEST)));
+    const delivery = this.#inFlight();
+    delivery.postpone(limitDelay(toRequiredMs('the delay', delay, delivery.warn), delivery.warn));
   }
 
   /** @type {Api['reply']} */
-  reply(data, fields = {}) {
-    this.#inFlight().reply(this.type, data, fields);
+  reply(data, ...options) {
+    const delivery = this.#inFlight();
+    delivery.reply(this.type, data, toFields(REPLY_OPTIONS, options, delivery.warn));
   }
 
   /** @type {Api['refuse']} */
@@ -210,4 +287,4 @@ function readEvents(handles, count, deliveries) {
   });
 }
 
-module.exports = { deliveryOf, Event, letterHandle, readEvents, toReason };
+module.exports = { checkChanges, deliveryOf, Event, letterHandle, readEvents, toReason };

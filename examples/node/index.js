@@ -1,36 +1,36 @@
 // index.js - the bus: publishing, subscribing, requests, queries and administration.
 'use strict';
 const { setImmediate } = require('node:timers/promises');
-const { inspect, types } = require('node:util');
+const { inspect } = require('node:util');
 const { Answers } = require('./answers.js');
+const {
+  checkHandler,
+  checkSignal,
+  givenEntries,
+  text,
+  toFlag,
+  toOptions,
+  toSettings,
+  toWords,
+  wrongType,
+} = require('./arguments.js');
 const { atExit, closeBus } = require('./closing.js');
 const { correlated, currentCorrelation, withCorrelation } = require('./correlation.js');
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
 const { deliveryOf, Event, letterHandle, readEvents } = require('./event.js');
 const { currentInput, trigger } = require('./inputs.js');
-const { ERROR, toLog, WARNING } = require('./log.js');
+const { ERROR, toLog, toWarn, WARNING } = require('./log.js');
 const { reword } = require('./messages.js');
-const {
-  C,
-  check,
-  ECLOSED,
-  EvbusError,
-  givenEntries,
-  LONGEST,
-  takeText,
-  text,
-  toMs,
-  toOptions,
-  waitFor,
-} = require('./native.js');
+const { C, check, ECLOSED, EvbusError, takeText, waitFor } = require('./native.js');
 const { openBus } = require('./open.js');
-const { causeIds, RawJson, sendEvent } = require('./outgoing.js');
+const { causeIds, RawJson, sendEvent, toFields } = require('./outgoing.js');
 const { buses } = require('./owned.js');
 const { Waiters } = require('./room.js');
 const { realBuses } = require('./servers.js');
 const { Subscription } = require('./subscription.js');
 const { TestStore } = require('./testing.js');
-const { traceHandler, tracePublish } = require('./tracing.js');
+const { DAY, LONGEST, looksLikeDuration, toMs, toTimeout } = require('./times.js');
+const { checkTracer, traceHandler, tracePublish } = require('./tracing.js');
 
 const DUPLICATE = -2;
 const FOLLOW_UP = 16;
@@ -39,10 +39,32 @@ const NO_WAIT = 32; // the library must never block the event loop
 const version = C.evbus_version();
 
 /** @typedef {import('./evbus.js').Bus} Api */
+/** @typedef {import('./log.js').Warn} Warn */
 
-/** @param {import('./evbus.js').PublishOptions} options */
-function splitFlags({ localOnly, redisOnly, noHistory, batch, ...fields }) {
-  const flags = (localOnly ? 1 : 0) | (redisOnly ? 2 : 0) | (noHistory ? 4 : 0) | (batch ? 8 : 0) | NO_WAIT;
+const BUS_OPTIONS = { name: 'the options of new Bus()', example: '{ env: true }' };
+const HANDLER_OPTIONS = { name: 'the options of a handler', example: "{ group: 'mail' }" };
+const LOOP_OPTIONS = {
+  name: 'the options of subscribe()',
+  example: "{ group: 'mail' }",
+  callback: 'call on(pattern, handler) to subscribe a handler',
+};
+const QUERY = { name: 'the query', example: "{ type: 'order.*', limit: 5 }", callback: 'await the result' };
+const REQUEST_OPTIONS = {
+  name: 'the options of request()',
+  example: '{ timeout: 5000 }',
+  callback: 'await the reply',
+};
+
+/**
+ * @param {import('./evbus.js').PublishOptions} options
+ * @param {Warn} warn
+ */
+function splitFlags({ localOnly, redisOnly, noHistory, batch, ...fields }, warn) {
+  let flags = NO_WAIT;
+  if (toFlag('localOnly', localOnly, warn)) flags |= 1;
+  if (toFlag('redisOnly', redisOnly, warn)) flags |= 2;
+  if (toFlag('noHistory', noHistory, warn)) flags |= 4;
+  if (toFlag('batch', batch, warn)) flags |= 8;
   return { flags, fields };
 }
 
@@ -74,22 +96,6 @@ const isDone = (answer) => resultOf(answer) === 1;
 /** @param {bigint} answer */
 const jsonOf = (answer) => JSON.parse(C.evbus_answer_text(answer));
 
-/**
- * @param {string} pattern
- * @param {unknown} handler
- */
-function checkHandler(pattern, handler) {
-  if (typeof handler !== 'function') throw new TypeError(`${pattern}: the handler is no function`);
-  if (types.isGeneratorFunction(handler))
-    throw new TypeError(`${pattern}: the handler is a generator function, whose body would never run`);
-}
-
-/** @param {AbortSignal | undefined} signal */
-function checkSignal(signal) {
-  if (signal !== undefined && typeof signal?.addEventListener !== 'function')
-    throw new TypeError('signal must be an AbortSignal');
-}
-
 /** @implements {Api} */
 class Bus {
   /** @type {bigint | null} */
@@ -98,6 +104,7 @@ class Bus {
   #tracer;
   #settings;
   #waiters;
+  #warn;
   /** @type {import('./subscription.js').Host} */
   #host;
   /** @type {Set<InstanceType<typeof Subscription>>} */
@@ -109,14 +116,21 @@ class Bus {
   onerror = (error, event) => this.#logFailure(error, event);
 
   /**
-   * @param {import('./evbus.js').Settings} [settings]
-   * @param {import('./evbus.js').BusOptions} [options]
+   * @param {import('./evbus.js').Settings | string | null} [settingsOrUrl]
+   * @param {unknown[]} options
    */
-  constructor(settings, options = {}) {
-    const { env, file, logger, tracer, ...unknown } = options;
+  constructor(settingsOrUrl, ...options) {
+    /** They wait until the logger and the log level are known. @type {Array<Parameters<Warn>>} */
+    const warnings = [];
+    /** @type {Warn} */
+    const warnLater = (...warning) => warnings.push(warning);
+    const settings = toSettings(settingsOrUrl, warnLater);
+    const { env, file, logger, tracer, ...unknown } = toOptions(BUS_OPTIONS, options, warnLater);
     for (const [name] of givenEntries(unknown)) throw new TypeError(`there is no option "${name}"`);
+    checkTracer(tracer, warnLater);
     const log = toLog(logger);
-    const opened = openBus(settings, { env, file });
+
+    const opened = openBus(settings, { env, file }, warnLater);
     const { handle, dump, queueSize, inherits, logsToStderr, logsWarnings, publishWaitMs } = opened;
     try {
       this.#answers = withCorrelation(undefined, () => new Answers(handle));
@@ -124,14 +138,26 @@ class Bus {
       buses.release(handle);
       throw error;
     }
+
     this.#handle = handle;
     this.#settings = dump;
     this.#waiters = new Waiters(publishWaitMs);
     this.#tracer = tracer;
-    this.#host = { bus: this, log, queueSize, inherits, isClosing: false };
+    this.#warn = toWarn(logsWarnings ? logger : null);
+    this.#host = {
+      bus: this,
+      subscriptions: this.#subscriptions,
+      log,
+      warn: this.#warn,
+      queueSize,
+      inherits,
+      isClosing: false,
+    };
     atExit.set(this, { handle, answers: this.#answers, subscriptions: this.#subscriptions, log });
     if (opened.server !== undefined) realBuses.set(this, opened.server);
     if (logger !== undefined || !logsToStderr) this.#answers.logTo(log);
+
+    for (const warning of warnings) this.#warn(...warning);
     if (
       settings &&
       env === undefined &&
@@ -151,14 +177,14 @@ class Bus {
     return this.#handle;
   }
 
-  /** @param {Parameters<typeof toParts>} parts */
+  /** @param {unknown[]} parts */
   publish(...parts) {
-    this.#publish(toParts(...parts), (_, attempt) => attempt());
+    this.#publish(toParts(parts, this.#warn), (_, attempt) => attempt());
   }
 
-  /** @param {Parameters<typeof toParts>} parts */
+  /** @param {unknown[]} parts */
   async publishWaiting(...parts) {
-    const [type, data, all] = toParts(...parts);
+    const [type, data, all] = toParts(parts, this.#warn);
     const { signal, ...options } = /** @type {import('./evbus.js').WaitingOptions} */ (all);
     checkSignal(signal);
     signal?.throwIfAborted();
@@ -173,7 +199,7 @@ class Bus {
    * @param {(call: { event: bigint, type: string, flags: number }, attempt: () => void) => T} run
    */
   #publish([type, data, options], run) {
-    const { flags, fields } = splitFlags(options);
+    const { flags, fields } = splitFlags(options, this.#warn);
     const exemption = currentInput()?.isJob || deliveryOf(fields.cause)?.isJob ? FOLLOW_UP : 0;
     return this.#send(type, data, fields, (event) => {
       const call = { event, type, flags: flags | exemption };
@@ -181,12 +207,12 @@ class Bus {
     });
   }
 
-  /** @param {Parameters<typeof toParts>} parts */
+  /** @param {unknown[]} parts */
   async publishConfirmed(...parts) {
-    const [type, data, all] = toParts(...parts);
+    const [type, data, all] = toParts(parts, this.#warn);
     const { signal, ...options } = /** @type {import('./evbus.js').ConfirmOptions} */ (all);
     checkSignal(signal);
-    const { flags, fields } = splitFlags(options);
+    const { flags, fields } = splitFlags(options, this.#warn);
     return this.#send(type, data, fields, (event) => {
       const attempt = () => this.#answers.start('evbus_queue_publish', [event, flags], receiversOf, signal);
       return this.#waiters.whenRoom({ event, type, flags, signal }, attempt);
@@ -194,8 +220,10 @@ class Bus {
   }
 
   /** @type {Api['request']} */
-  async request(type, data, { timeout, ...fields } = {}) {
-    const options = toOptions({ timeout: timeout === undefined ? timeout : `${toMs('timeout', timeout)}ms` });
+  async request(type, data, ...given) {
+    const { timeout, ...fields } = toFields(REQUEST_OPTIONS, given, this.#warn);
+    const ms = toMs('timeout', timeout, this.#warn, DAY);
+    const options = ms === undefined ? '' : `timeout=${ms}ms`;
     return this.#send(type, data, fields, async (event) => {
       const [reply] = await this.#answers.ask('evbus_queue_request', [event, options], eventsOf);
       return reply;
@@ -203,22 +231,26 @@ class Bus {
   }
 
   /** @type {Api['subscribe']} */
-  subscribe(pattern, options = {}) {
-    return this.#subscribe(pattern, options);
+  subscribe(pattern, ...options) {
+    return this.#subscribe(pattern, toOptions(LOOP_OPTIONS, options, this.#warn));
   }
 
   /** @type {Api['on']} */
-  on(pattern, handler, options = {}) {
+  on(pattern, handler, ...options) {
     checkHandler(pattern, handler);
-    return this.#subscribe(pattern, options, {
+    return this.#subscribe(pattern, toOptions(HANDLER_OPTIONS, options, this.#warn), {
       handle: traceHandler(this.#tracer, (event) => handler(event)),
-      onError: (error, event) => this.onerror(error, event),
+      onError: (error, event) => this.#reportFailure(error, event),
     });
   }
 
   /** @type {Api['respond']} */
-  respond(pattern, handler, options = {}) {
+  respond(pattern, handler, ...given) {
     checkHandler(pattern, handler);
+    const options = toOptions(HANDLER_OPTIONS, given, this.#warn);
+    if ((options.ack ?? 'auto') !== 'auto')
+      this.#warn('ack', options.ack, 'is ignored by respond(); use on() and event.reply()');
+
     /** @type {import('./subscription.js').Handler['handle']} */
     const reply = async (request, delivery) => {
       if (request.deadline === null) return;
@@ -237,12 +269,18 @@ class Bus {
   }
 
   /** @type {Api['history']} */
-  async history(query = {}) {
-    return this.#answers.ask('evbus_queue_history', [toOptions({ ...query })], eventsOf);
+  async history(...query) {
+    return this.#answers.ask('evbus_queue_history', [this.#toQuery(query)], eventsOf);
   }
 
-  /** @type {Api['flush']} */
-  async flush() {
+  /** @param {unknown[]} extra */
+  async flush(...extra) {
+    if (looksLikeDuration(extra[0]))
+      this.#warn(
+        'the argument of flush()',
+        extra[0],
+        'is ignored; for a time limit, call publishConfirmed() with a signal',
+      );
     await this.#answers.ask('evbus_queue_flush', [], () => undefined);
   }
 
@@ -252,8 +290,9 @@ class Bus {
   }
 
   /** @type {Api['claim']} */
-  async claim(key, ttl = 0) {
-    return this.#answers.ask('evbus_queue_claim', [text('the key', key), toMs('ttl', ttl)], isDone);
+  async claim(key, ttl) {
+    const ms = toMs('ttl', ttl, this.#warn) ?? 0;
+    return this.#answers.ask('evbus_queue_claim', [text('the key', key), ms], isDone);
   }
 
   /** @type {Api['release']} */
@@ -273,7 +312,7 @@ class Bus {
 
   /** @type {Api['groups']} */
   async groups(pattern) {
-    const parameters = [pattern === undefined ? null : text('the pattern', pattern)];
+    const parameters = [pattern === undefined || pattern === null ? null : text('the pattern', pattern)];
     return this.#answers.ask('evbus_queue_groups_json', parameters, jsonOf);
   }
 
@@ -305,8 +344,8 @@ class Bus {
   }
 
   /** @type {Api['jobs']} */
-  async jobs(query = {}) {
-    return this.#answers.ask('evbus_queue_jobs_json', [toOptions({ ...query })], jsonOf);
+  async jobs(...query) {
+    return this.#answers.ask('evbus_queue_jobs_json', [this.#toQuery(query)], jsonOf);
   }
 
   /** @type {Api['runJob']} */
@@ -330,13 +369,15 @@ class Bus {
   }
 
   /** @type {Api['services']} */
-  async services(wait = -1) {
-    return this.#answers.ask('evbus_queue_services_json', [Math.min(toMs('wait', wait), LONGEST)], jsonOf);
+  async services(wait) {
+    const ms = toMs('wait', wait, this.#warn, LONGEST) ?? -1;
+    return this.#answers.ask('evbus_queue_services_json', [ms], jsonOf);
   }
 
   /** @type {Api['connected']} */
-  async connected(timeout = 5000) {
-    await waitFor(() => C.evbus_wait_connected(this.handle, 0), timeout);
+  async connected(timeout) {
+    const ms = toTimeout('the timeout of connected()', timeout, this.#warn, Infinity);
+    await waitFor(() => C.evbus_wait_connected(this.handle, 0), ms);
   }
 
   /** @type {Api['reconnect']} */
@@ -376,6 +417,9 @@ class Bus {
 
   /** @type {Api['metrics']} */
   metrics(...others) {
+    for (const other of others)
+      if (other?.handle === undefined) throw wrongType('each argument of metrics()', 'a Bus', other);
+
     const handles = BigUint64Array.from([this, ...others], (bus) => bus.handle);
     return takeText(C.evbus_metrics_text_many(handles, handles.length));
   }
@@ -386,9 +430,10 @@ class Bus {
   }
 
   /** @type {Api['close']} */
-  close(timeout = 5000) {
+  close(timeout) {
+    const ms = toTimeout('the timeout of close()', timeout, this.#warn);
     this.#host.isClosing = true;
-    this.#closing ??= closeBus(this.handle, this.#answers, this.#subscriptions, timeout).finally(() =>
+    this.#closing ??= closeBus(this.handle, this.#answers, this.#subscriptions, ms).finally(() =>
       this.#free(),
     );
     return this.#closing;
@@ -421,7 +466,7 @@ class Bus {
       return send(event);
     };
     return tracePublish(this.#tracer, type, correlated(fields), (traced) =>
-      sendEvent(type, data, traced, tied, ids),
+      sendEvent(type, data, traced, this.#warn, tied, ids),
     );
   }
 
@@ -432,10 +477,12 @@ class Bus {
    */
   #subscribe(pattern, options, handler) {
     checkSignal(options.signal);
-    const subscription = new Subscription(this.#host, pattern, options, handler);
-    this.#subscriptions.add(subscription);
-    subscription.closed.then(() => this.#subscriptions.delete(subscription));
-    return subscription;
+    return new Subscription(this.#host, pattern, options, handler);
+  }
+
+  /** @param {unknown[]} given the query, and all arguments after it */
+  #toQuery(given) {
+    return toWords(toOptions(QUERY, given, this.#warn), this.#warn);
   }
 
   /**
@@ -447,6 +494,13 @@ class Bus {
   #changeGroup(verb, type, group, ...rest) {
     const parameters = [text('the type', type), text('the group', group), ...rest];
     return this.#answers.ask(`evbus_queue_group_${verb}`, parameters, resultOf);
+  }
+
+  /** @type {Api['onerror']} */
+  #reportFailure(error, event) {
+    if (typeof this.onerror === 'function') return this.onerror(error, event);
+    if (this.onerror) this.#warn('onerror', this.onerror, 'is ignored; assign a function');
+    this.#logFailure(error, event);
   }
 
   /** @type {Api['onerror']} */

@@ -1,6 +1,7 @@
 // log.js - passes log lines to the program's logger, or to standard error.
 'use strict';
 const { inspect } = require('node:util');
+const { kindOf } = require('./arguments.js');
 
 const ERROR = 1;
 const WARNING = 2;
@@ -27,4 +28,32 @@ function toLog(logger) {
   };
 }
 
-module.exports = { ERROR, toLog, WARNING };
+/** @typedef {(parameter: string, value: unknown, effectAndCure: string) => void} Warn */
+
+/** The warnings about arguments that each logger has received. @type {WeakMap<object, Set<string>>} */
+const warnings = new WeakMap();
+
+/**
+ * The function that warns of an argument, once for each parameter and kind of value.
+ * @param {import('./evbus.js').BusOptions['logger']} logger
+ * @returns {Warn}
+ */
+function toWarn(logger) {
+  if (logger === null) return () => {};
+
+  const log = toLog(logger);
+  const logged = warnings.get(logger ?? console) ?? new Set();
+  warnings.set(logger ?? console, logged);
+
+  return (parameter, value, effectAndCure) => {
+    const line = `${parameter}: ${kindOf(value)} ${effectAndCure}`;
+    if (logged.has(line)) return;
+    logged.add(line);
+    log(WARNING, line);
+  };
+}
+
+/** For calls that belong to no bus. */
+const warnOnStderr = toWarn(undefined);
+
+module.exports = { ERROR, toLog, toWarn, WARNING, warnOnStderr };

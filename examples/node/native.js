@@ -2,7 +2,6 @@
 'use strict';
 const { performance } = require('node:perf_hooks');
 const { setTimeout } = require('node:timers/promises');
-const { inspect, types } = require('node:util');
 const koffi = require('koffi');
 const { library } = require('./library.js');
 const { reword } = require('./messages.js');
@@ -137,80 +136,6 @@ function takeText(address) {
   return text;
 }
 
-/**
- * A string for the library, which ends at the first NUL. The error omits the value, which may hold a password.
- * @param {string} name
- * @param {unknown} value
- */
-function text(name, value) {
-  if (typeof value === 'string' && !value.includes('\0')) return value;
-  const type = Object.prototype.toString.call(value).slice('[object '.length, -1);
-  const problem = typeof value === 'string' ? '' : `, not a value of type ${type}`;
-  throw new TypeError(`${name} must be a string without NUL characters${problem}`);
-}
-
-/**
- * A duration in whole milliseconds, which the library needs. It is never shorter than the one given.
- * @param {string} name
- * @param {unknown} value
- */
-function toMs(name, value) {
-  const ms = Math.ceil(Number(value));
-  if (Number.isFinite(ms)) return ms;
-  throw new RangeError(`${name} must be a number of milliseconds, not ${inspect(value)}`);
-}
-
-/**
- * A duration as the value of an option: a number is in milliseconds.
- * @param {string} name
- * @param {unknown} value
- */
-const toDuration = (name, value) => (typeof value === 'number' ? `${toMs(name, value)}ms` : value);
-
-/** @type {Record<string, number>} */
-const units = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-
-/**
- * The milliseconds of a duration such as "30s". NaN if it has no unit.
- * @param {unknown} duration
- */
-function fromDuration(duration) {
-  const [, count, unit] = /^(\d+)(\w+)$/.exec(String(duration)) ?? [];
-  return Number(count) * units[unit];
-}
-
-/**
- * The entries of an object, except those whose value is undefined, which means "not given".
- * @template T
- * @param {Record<string, T | undefined> | undefined} values
- */
-const givenEntries = (values) =>
-  /** @type {Array<[string, T]>} */ (Object.entries(values ?? {}).filter(([, value]) => value !== undefined));
-
-/** The longest time that the library's `int` parameters and Node's timers accept, in milliseconds. */
-const LONGEST = 2 ** 31 - 1;
-
-/**
- * An object as the library's options, such as "from='1h' echo='no'".
- * @param {Record<string, unknown>} options
- */
-function toOptions(options) {
-  return givenEntries(options)
-    .map(([name, value]) => `${text('an option', name)}='${toValue(name, value).replaceAll("'", "''")}'`)
-    .join(' ');
-}
-
-/**
- * A setting or an option as the library reads it.
- * @param {string} name
- * @param {unknown} value
- */
-function toValue(name, value) {
-  if (types.isDate(value)) return value.toISOString();
-  if (typeof value === 'boolean') return value ? 'yes' : 'no';
-  return text(name, typeof value === 'number' ? String(value) : value);
-}
-
 /** The error codes in the order of evbus.h, from 0 down. */
 const codes = `
 EVBUS_OK EVBUS_ENOMEM EVBUS_EINVAL EVBUS_ETIMEDOUT EVBUS_EAWAY EVBUS_EFULL EVBUS_ETOOBIG EVBUS_ECLOSED EVBUS_ENOENT
@@ -286,16 +211,8 @@ module.exports = {
   EREMOTE,
   ETIMEDOUT,
   EvbusError,
-  fromDuration,
-  givenEntries,
   lastError,
-  LONGEST,
   takeText,
-  text,
   timedOut,
-  toDuration,
-  toMs,
-  toOptions,
-  toValue,
   waitFor,
 };

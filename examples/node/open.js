@@ -1,22 +1,23 @@
 // open.js - opens a bus with settings from the program, the environment and a file.
 'use strict';
 const { isMainThread } = require('node:worker_threads');
-const { C, check, givenEntries, takeText, text, toValue } = require('./native.js');
+const { givenEntries, isYes, text, toValue } = require('./arguments.js');
+const { C, check, takeText } = require('./native.js');
 const { buses } = require('./owned.js');
 const { checkOpening, realServer } = require('./servers.js');
+const { parseDuration } = require('./times.js');
 
-/** @type {Record<string, number>} */
-const UNIT_MS = {
-  '': 1,
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  h: 3_600_000,
-  d: 86_400_000,
-};
-
-/** @param {string} duration one that the library has accepted */
-const durationMs = (duration) => parseInt(duration) * UNIT_MS[duration.replace(/[\d\s]/g, '').toLowerCase()];
+/**
+ * Whether a setting is a name, a path or similar: it accepts an arbitrary word, and is no switch.
+ * @param {string} key
+ */
+function takesAnyText(key) {
+  const config = check(C.evbus_config_new());
+  const isSwitch = ['yes', 'no'].includes(C.evbus_config_get(config, key));
+  const acceptsWord = C.evbus_config_set(config, key, 'word') === 0;
+  C.evbus_config_free(config);
+  return acceptsWord && !isSwitch;
+}
 
 /**
  * process.env, which in worker threads and in Jest is a copy that getenv() does not see. Node.js replaces bytes that
@@ -33,8 +34,13 @@ function environment() {
 /**
  * @param {import('./evbus.js').Settings | undefined} settings
  * @param {Pick<import('./evbus.js').BusOptions, 'env' | 'file'>} sources
+ * @param {import('./log.js').Warn} warn
  */
-function openBus(settings, { env = !settings, file }) {
+function openBus(settings, { env = !settings, file }, warn) {
+  if (!settings && (env === null || env === ''))
+    warn('env', env, 'counts as false, so the environment is ignored; pass true or false');
+  if (env === 'false') warn('env', env, 'is a prefix, so the environment is read; pass true or false');
+
   const config = check(C.evbus_config_new());
   try {
     if (file !== undefined) check(C.evbus_config_load_file(config, text('file', file)));
@@ -44,9 +50,9 @@ function openBus(settings, { env = !settings, file }) {
       check(C.evbus_config_load_vars(config, prefix, environment()));
     }
     for (const [key, value] of givenEntries(settings))
-      check(C.evbus_config_set(config, text('a setting', key), toValue(key, value)));
+      check(C.evbus_config_set(config, text('a setting', key), toValue(key, value, takesAnyText, warn)));
     const dump = takeText(C.evbus_config_dump(config));
-    const isOn = (/** @type {string} */ key) => /^(yes|on|true|1)$/i.test(C.evbus_config_get(config, key));
+    const isOn = (/** @type {string} */ key) => isYes(C.evbus_config_get(config, key));
     const server = realServer((key) => C.evbus_config_get(config, key));
     checkOpening(server);
     return {
@@ -57,7 +63,7 @@ function openBus(settings, { env = !settings, file }) {
       queueSize: /^queue\.size .*# default$/m.test(dump)
         ? undefined
         : Number(C.evbus_config_get(config, 'queue.size')),
-      publishWaitMs: durationMs(C.evbus_config_get(config, 'publish.wait')),
+      publishWaitMs: parseDuration(C.evbus_config_get(config, 'publish.wait')),
       inherits: isOn('correlation.inherit'),
       handle: buses.open(config),
     };

@@ -1,8 +1,9 @@
 // options.js - translates the options of a subscription for the library.
 'use strict';
 const { inspect } = require('node:util');
-const { fromDuration, toDuration, toOptions } = require('./native.js');
+const { toWords } = require('./arguments.js');
 const { BATCH } = require('./queue.js');
+const { LONGEST, parseDuration, toInterval } = require('./times.js');
 
 /** Any number of loops may iterate over one subscription, each with an event in flight. */
 const LOOPS = 1024;
@@ -13,9 +14,9 @@ const ROOMY = 1000;
 /**
  * @param {import('./evbus.js').SubscribeOptions} options without `signal`
  * @param {boolean} hasHandler
- * @param {import('./subscription.js').Host['queueSize']} queueSize
+ * @param {import('./subscription.js').Host} host
  */
-function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, queueSize) {
+function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { queueSize, warn }) {
   if (ack !== 'auto' && ack !== 'manual')
     throw new TypeError(`ack must be 'auto' or 'manual', not ${inspect(ack)}`);
   if (concurrency !== undefined && !(concurrency >= 1))
@@ -23,6 +24,14 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, queu
   // The library's error message would blame the option ack, which is set below.
   if (/** @type {any} */ (options).resumable !== undefined)
     throw new TypeError('resumable is not supported: use durable or from');
+
+  const { batch: givenBatch } = /** @type {{ batch?: unknown }} */ (options);
+  if (givenBatch) warn('batch', givenBatch, 'is ignored by a subscription; pass it to publish()');
+  if (typeof concurrency === 'boolean') warn('concurrency', concurrency, 'counts as 1; pass a number');
+  concurrency &&= Number(concurrency);
+  const timeout = toInterval('timeout', options.timeout, warn, LONGEST);
+  const poll = toInterval('poll', options.poll, warn);
+
   const has = (/** @type {Array<keyof typeof options>} */ ...names) =>
     names.some((name) => options[name] !== undefined);
   const isManual = ack === 'manual';
@@ -30,26 +39,19 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, queu
   if (has('group')) options.size ??= Math.ceil(concurrency ?? 1);
   else options.size ??= queueSize; // or the library would raise it to twice the concurrency
   const retriesInPlace = has('retries') && !has('group');
-  const isPaced = hasHandler || isManual || retriesInPlace || has('claim', 'leader', 'poll');
+  const isPaced = hasHandler || isManual || retriesInPlace || has('claim', 'leader') || poll !== undefined;
   concurrency = Math.ceil(concurrency ?? (isPaced ? 1 : LOOPS));
   const isTight = Number(options.size) < ROOMY;
   const batch = hasHandler && !isManual && concurrency === 1 && !isTight ? BATCH : undefined;
-  const timeout = toDuration('timeout', options.timeout);
+  const key = options.key ?? (concurrency > 1 ? 'none' : undefined);
 
   return {
-    words: toOptions({
-      ...options,
-      timeout,
-      poll: toDuration('poll', options.poll),
-      key: options.key ?? (concurrency > 1 ? 'none' : undefined),
-      ack: 'explicit',
-      concurrency,
-      batch,
-    }),
+    // The concurrency comes first, so that an error does not blame the size that was derived from it.
+    words: toWords({ concurrency, ...options, timeout, poll, key, ack: 'explicit', batch }, warn),
     concurrency,
     batch,
-    limit: options.limit ?? Infinity,
-    timeout: fromDuration(timeout) || Infinity,
+    limit: Number(options.limit ?? Infinity),
+    timeout: parseDuration(timeout) || Infinity,
     isManual,
     isGroup: has('group'),
     isClaimed: has('claim'),

@@ -4,19 +4,23 @@
 const { AsyncResource } = require('node:async_hooks');
 const { performance } = require('node:perf_hooks');
 const { setImmediate } = require('node:timers/promises');
+const { text } = require('./arguments.js');
 const { failed, withCorrelation } = require('./correlation.js');
 const { Deliveries } = require('./delivery.js');
 const { fromEnvelope } = require('./envelope.js');
 const { readEvents, toReason } = require('./event.js');
 const { forgetSubscription, handleInput, trigger } = require('./inputs.js');
 const { WARNING } = require('./log.js');
-const { C, ECLOSED, EvbusError, text, waitFor } = require('./native.js');
+const { Loops } = require('./loops.js');
+const { forget, whenLost } = require('./lost.js');
+const { C, ECLOSED, EvbusError, waitFor } = require('./native.js');
 const { readOptions } = require('./options.js');
 const { causeIds } = require('./outgoing.js');
 const { subscriptions } = require('./owned.js');
 const { Queue, taken } = require('./queue.js');
 const { calls, stores } = require('./servers.js');
 const { watch } = require('./testing.js');
+const { toTimeout } = require('./times.js');
 
 /** @typedef {import('./evbus.js').Subscription} Api */
 /** @typedef {InstanceType<typeof import('./delivery.js').Delivery>} Delivery */
@@ -24,10 +28,12 @@ const { watch } = require('./testing.js');
 /**
  * @typedef {object} Host what a subscription needs from its bus
  * @property {Pick<import('./evbus.js').Bus, 'handle' | 'mode' | 'stats'>} bus
+ * @property {Set<Subscription>} subscriptions those that have not been freed
  * @property {number | undefined} queueSize the setting queue.size, if it is set
  * @property {boolean} inherits the setting correlation.inherit
  * @property {boolean} isClosing
  * @property {(level: number, line: string) => void} log
+ * @property {import('./log.js').Warn} warn
  */
 /**
  * @typedef {object} Handler
@@ -38,6 +44,9 @@ const { watch } = require('./testing.js');
 
 /** How long events may follow each other before timers and sockets have their turn, in milliseconds. */
 const PORTION = 10;
+
+/** What the bus keeps is created here: the caller's AsyncLocalStorage state could keep an abandoned loop reachable. */
+const detached = new AsyncResource('evbus.subscription');
 
 const counters = ['delivered', 'failed', 'dropped', 'queued', 'peak', 'polled', 'leading', 'lag_ms'];
 
@@ -50,11 +59,18 @@ function now() {
 class Subscription {
   #host;
   #options;
+  /** The option `signal`, until it is aborted. */
   #signal;
+  /** @type {unknown} */
+  #abortReason;
   #queue;
   #deliveries;
   /** Handler calls that have not ended. */
   #running = 0;
+  /** The promises of those calls, until close(). @type {Map<Delivery, Promise<void>>} */
+  #promises = new Map();
+  /** @type {InstanceType<typeof Loops> | undefined} */
+  #loops;
   #hasConsumer = false;
   #restAt = 0;
   /** @type {Array<(value?: unknown) => void>} */
@@ -65,13 +81,15 @@ class Subscription {
   #lastTerm;
   #hasRef = true;
   #onAbort = () => {
+    this.#abortReason = this.#signal?.reason;
+    this.#forgetSignal();
     this.close();
-    for (const delivery of this.#deliveries) delivery.abort(this.#signal?.reason);
+    for (const delivery of this.#deliveries) delivery.abort(this.#abortReason);
   };
   /** @type {() => void} */
   #end = () => {};
   /** @type {Api['closed']} */
-  closed = new Promise((resolve) => (this.#end = resolve));
+  closed = detached.runInAsyncScope(() => new Promise((resolve) => (this.#end = resolve)));
 
   /**
    * @param {Host} host
@@ -83,11 +101,14 @@ class Subscription {
     this.pattern = text('the pattern', pattern);
     this.#host = host;
     this.#signal = signal;
-    this.#options = readOptions(options, handler !== undefined, host.queueSize);
+    this.#options = readOptions(options, handler !== undefined, host);
     this.isKept = this.#options.isKept;
     const isDeposed = this.#options.isLeader ? this.#isDeposed.bind(this) : undefined;
-    this.#deliveries = new Deliveries(host.bus, this.#options, isDeposed, () => this.#freeIfIdle());
-    this.#queue = new Queue(host.bus.handle, () => this.#wake());
+    this.#deliveries = new Deliveries(host, this.#options, isDeposed, () => {
+      this.#loops?.closeAtLimit();
+      this.#freeIfIdle();
+    });
+    this.#queue = detached.runInAsyncScope(() => new Queue(host.bus.handle, () => this.#wake()));
     try {
       /** Its address in the library; null once it takes no more events. @type {bigint | null} */
       this.handle = subscriptions.open(this.#queue.handle, pattern, this.#options.words, 0);
@@ -95,17 +116,20 @@ class Subscription {
       this.#queue.free();
       throw error;
     }
+
+    host.subscriptions.add(this);
     signal?.addEventListener('abort', this.#onAbort);
     if (signal?.aborted) this.close();
-    else if (handler) withCorrelation(undefined, () => this.#serve(handler));
+    else if (handler) withCorrelation(undefined, this.#serve.bind(this, handler)); // a closure would keep it
   }
 
   /** @type {Api['ready']} */
-  async ready(timeout = 5000) {
+  async ready(timeout) {
+    const ms = toTimeout('the timeout of ready()', timeout, this.#host.warn, Infinity);
     await waitFor(() => {
       if (this.handle === null) throw new EvbusError(ECLOSED, 'the subscription has ended');
       return C.evbus_sub_wait(this.handle, 0);
-    }, timeout);
+    }, ms);
   }
 
   /** @type {Api['stats']} */
@@ -126,7 +150,10 @@ class Subscription {
     this.#lastStats = { ...this.stats(), queued: 0, leading: 0 };
     subscriptions.release(this.handle); // first, or what is returned would be delivered here again
     this.handle = null;
-    for (const delivery of this.#deliveries) if (!delivery.isStarted) this.#deliveries.revoke(delivery);
+    for (const delivery of this.#deliveries) {
+      if (!delivery.isStarted || delivery.isAbandoned) this.#deliveries.revoke(delivery);
+    }
+    this.#watchCalls();
     this.#wake();
     this.#freeIfIdle();
   }
@@ -181,7 +208,7 @@ class Subscription {
    */
   abandon(failure) {
     this.close();
-    for (const delivery of this.#deliveries) this.#giveUp(delivery, failure);
+    for (const delivery of this.#deliveries) this.#deliveries.giveUp(delivery, failure);
     this.#free();
   }
 
@@ -210,53 +237,15 @@ class Subscription {
   [Symbol.asyncIterator]() {
     this.#hasConsumer = true;
     if (this.#options.isReliable && !this.#options.isManual) this.#warnOfStream();
-    /** @type {{ current?: Delivery }} */
-    const state = {};
-    const loop = this.#loop(state);
-    // At once: the generator would first wait for the event that a pending next() has asked for.
-    for (const name of /** @type {const} */ (['return', 'throw'])) {
-      const end = loop[name].bind(loop);
-      loop[name] = (/** @type {any} */ value) => (this.#leave(state), end(value));
-    }
-    return loop;
-  }
 
-  /** @param {{ current?: Delivery }} state */
-  async *#loop(state) {
-    const { isManual, isRetried, limit } = this.#options;
-    // The library ends a subscription only when nothing is in flight, but a stream may acknowledge at its end.
-    for (let left = isManual ? limit : Infinity; left > 0;) {
-      const { events, deliveries } = await this.#take(1);
-      if (this.handle === null) return;
-      state.current = deliveries[0];
-      state.current.isStarted = true;
-      if (isManual || isRetried) this.#deliveries.watch(events[0], state.current);
-      if (events[0].type !== 'evbus.poll') left--;
-      yield /** @type {Event} */ (events.pop());
-      if (!isManual) this.#deliveries.finish(state.current);
-    }
-    this.close();
-  }
-
-  /**
-   * A loop was left, or its stream destroyed.
-   * @param {{ current?: Delivery }} state
-   */
-  #leave({ current }) {
-    const failure = this.handle === null || this.#host.isClosing ? undefined : 'the loop was left';
-    this.close();
-    if (this.#options.isManual) for (const delivery of this.#deliveries) this.#giveUp(delivery, failure);
-    else if (current) this.#giveUp(current, failure);
-  }
-
-  /**
-   * @param {Delivery} delivery
-   * @param {string} [failure]
-   */
-  #giveUp(delivery, failure) {
-    if (failure) this.#deliveries.drop(delivery, failure);
-    else this.#deliveries.revoke(delivery);
-    delivery.abort(new DOMException(failure ?? 'closing no longer waits for this event', 'AbortError'));
+    this.#loops ??= new Loops({
+      subscription: this,
+      host: this.#host,
+      options: this.#options,
+      deliveries: this.#deliveries,
+      takeOne: () => this.#take(1),
+    });
+    return this.#loops.start();
   }
 
   /** Only the call stack shows that the iterator is for a stream. */
@@ -283,6 +272,8 @@ class Subscription {
         // A scope for each call, so that AsyncLocalStorage.enterWith() does not reach the next one.
         const scope = new AsyncResource('evbus.handler');
         const call = scope.runInAsyncScope(this.#call, this, handler, events[i], deliveries[i]);
+        if (call) this.#promises.set(deliveries[i], call);
+        if (this.handle === null) this.#watchCalls();
         if (call && batch) await call;
         if (batch && deliveries[i].isReturned) {
           for (const later of deliveries.slice(i + 1)) this.#deliveries.revoke(later); // keeps the order
@@ -354,9 +345,9 @@ class Subscription {
     const { abortReason } = delivery;
     const isAbort =
       error?.name === 'AbortError' ||
-      (this.#signal?.aborted && error === this.#signal.reason) ||
+      (this.#abortReason !== undefined && error === this.#abortReason) ||
       (abortReason !== undefined && error === abortReason);
-    const isLate = abortReason?.name === 'TimeoutError' && abortReason !== this.#signal?.reason;
+    const isLate = abortReason?.name === 'TimeoutError' && abortReason !== this.#abortReason;
     if (isAbort && !isLate && (isStopping || abortReason !== undefined)) {
       if (isStopping) this.close();
       this.#deliveries.revoke(delivery);
@@ -379,9 +370,25 @@ class Subscription {
   #endCall(delivery) {
     delivery.isInHandler = false;
     if (calls.running.delete(delivery) && delivery.isCompletedByProgram) calls.endedEarly++;
+    this.#promises.delete(delivery);
     this.#running--;
     this.#wake();
     this.#freeIfIdle();
+  }
+
+  /** After close(), a handler that waits for something unreachable must not keep the subscription. */
+  #watchCalls() {
+    if (this.#queue.handle === null) return;
+    for (const [delivery, promise] of this.#promises)
+      whenLost(promise, this, this.#onCallLost.bind(this, delivery));
+    this.#promises.clear();
+  }
+
+  /** @param {Delivery} delivery */
+  #onCallLost(delivery) {
+    if (!delivery.isInHandler || this.#host.isClosing) return; // closing the bus reports the handler
+    if (!delivery.isWatched) this.#deliveries.revoke(delivery);
+    this.#endCall(delivery);
   }
 
   /**
@@ -427,12 +434,21 @@ class Subscription {
     if (this.handle === null && this.#running === 0 && this.#deliveries.size === 0) this.#free();
   }
 
+  #forgetSignal() {
+    this.#signal?.removeEventListener('abort', this.#onAbort);
+    this.#signal = undefined;
+  }
+
+  /** Every subscription ends here. It leaves each container and hook that holds it. */
   #free() {
     if (this.#queue.handle === null) return;
-    this.#deliveries.flush();
+    this.#deliveries.detach();
     this.#queue.free();
+
+    this.#host.subscriptions.delete(this);
     forgetSubscription(this);
-    this.#signal?.removeEventListener('abort', this.#onAbort);
+    forget(this);
+    this.#forgetSignal();
     this.#end();
   }
 }

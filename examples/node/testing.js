@@ -3,10 +3,13 @@
 const { randomUUID } = require('node:crypto');
 const { performance } = require('node:perf_hooks');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { promisify } = require('node:util');
+const { inspect, promisify } = require('node:util');
+const { givenEntries, isOpaque, text, toFlag, wrongType } = require('./arguments.js');
 const { library } = require('./library.js');
-const { check, ETIMEDOUT, EvbusError, text, toMs } = require('./native.js');
+const { warnOnStderr } = require('./log.js');
+const { check, ETIMEDOUT, EvbusError } = require('./native.js');
 const { addStore, calls, stores } = require('./servers.js');
+const { toRequiredMs } = require('./times.js');
 
 /** @typedef {import('./evbus.js').TestStore} Api */
 
@@ -87,7 +90,10 @@ class TestStore {
   /** @type {Api['advance']} */
   async advance(ms) {
     if (ms < 0) throw new RangeError('the time must not be negative');
-    let left = toMs('the time', ms);
+    if (!Number.isFinite(Number(ms)))
+      throw new RangeError(`the time must be a number of milliseconds, not ${inspect(ms)}`);
+
+    let left = toRequiredMs('the time', ms, warnOnStderr);
     const wait = left > 0 ? giveGrace : awaitCompleted;
     let ended;
     const clears = this.#clears;
@@ -103,8 +109,16 @@ class TestStore {
   }
 
   /** @type {Api['outage']} */
-  outage({ silent = false } = {}) {
-    check(setState(this.url, silent ? SILENT : AWAY));
+  outage(options) {
+    const { silent, ...unknown } = Object(options);
+    if (options && (isOpaque(options) || givenEntries(unknown).length > 0))
+      warnOnStderr(
+        'the options of outage()',
+        options,
+        'has no effect beyond the option silent; pass { silent: true } or nothing',
+      );
+
+    check(setState(this.url, toFlag('silent', silent, warnOnStderr) ? SILENT : AWAY));
   }
 
   restore() {
@@ -113,11 +127,16 @@ class TestStore {
 
   /** @type {Api['delay']} */
   delay(ms) {
-    check(delay(this.url, toMs('the delay', ms)));
+    check(delay(this.url, toRequiredMs('the delay', ms, warnOnStderr)));
   }
 
   /** @type {Api['loseAnswers']} */
   loseAnswers(count) {
+    if (typeof count !== 'number' && typeof count !== 'bigint')
+      throw wrongType('the count', 'a number', count);
+    if (!Number.isInteger(Number(count)) || count >= 2 ** 31)
+      warnOnStderr('the count', count, 'is truncated; pass a whole number below 2 ** 31');
+
     check(loseAnswers(this.url, count));
   }
 

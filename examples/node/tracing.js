@@ -1,7 +1,18 @@
 // tracing.js - calls the program's tracer around publishing and around handlers.
 'use strict';
+const { givenEntries, isOpaque } = require('./arguments.js');
 
 /** @typedef {import('./evbus.js').Tracer} Tracer */
+
+/**
+ * @param {Tracer | undefined} tracer
+ * @param {import('./log.js').Warn} warn
+ */
+function checkTracer(tracer, warn) {
+  if (!tracer || typeof tracer.publish === 'function' || typeof tracer.handle === 'function') return;
+  if (isOpaque(tracer) || givenEntries({ ...tracer }).length > 0)
+    warn('tracer', tracer, 'traces nothing; pass an object with the method publish() or handle()');
+}
 
 /**
  * Calls a hook. The outcome is that of `work`, whatever the hook does with it.
@@ -62,4 +73,4 @@ function traceHandler(tracer, handle) {
   return (event, ...rest) => around(hook, event, async () => handle(event, ...rest));
 }
 
-module.exports = { traceHandler, tracePublish };
+module.exports = { checkTracer, traceHandler, tracePublish };

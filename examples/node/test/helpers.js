@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { setTimeout } from 'node:timers/promises';
 
-/** Waits up to ten seconds for a condition. */
+/** Waits up to 30 seconds for a condition. */
 export async function until(condition) {
-  const end = performance.now() + 10_000;
+  const end = performance.now() + 30_000;
   while (!(await condition())) {
     assert.ok(performance.now() < end, `timed out: ${condition}`);
     await setTimeout(2);

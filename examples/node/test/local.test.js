@@ -7,7 +7,7 @@ import { setImmediate, setTimeout } from 'node:timers/promises';
 import { runInNewContext } from 'node:vm';
 import koffi from 'koffi';
 import { Bus, RawJson } from '../index.js';
-import { codes, declarations, toValue } from '../native.js';
+import { codes, declarations } from '../native.js';
 import { recorder, until } from './helpers.js';
 
 /** @type {Bus} */
@@ -343,7 +343,7 @@ test('values of another context are recognized, as under Jest', async () => {
   bus.respond('echo', ({ data }) => (data ? bytes.buffer : Promise.reject(error)));
   assert.deepEqual((await bus.request('echo', bytes)).data, Buffer.of(1, 2));
   await assert.rejects(bus.request('echo'), { message: 'no' });
-  assert.equal(toValue('since', time), '1970-01-01T00:00:00.000Z');
+  assert.throws(() => bus.subscribe('a', { size: time }), /1970-01-01T00:00:00.000Z/);
 });
 
 test('each handler call starts with the AsyncLocalStorage state of its subscription', async () => {

@@ -95,6 +95,27 @@ for (const [how, crash] of Object.entries({
   });
 }
 
+for (const [status, jobs] of [
+  [130, 1],
+  [143, 3],
+]) {
+  test(`exit status ${status} returns running jobs without using an attempt`, async (t) => {
+    const program = `
+      let started = 0;
+      const work = () => new Promise(() => ++started === ${jobs} && process.exit(${status}));
+      await bus.on('stop${status}', work, { group: 'workers', concurrency: 3 }).ready(30000);
+      for (let i = 0; i < ${jobs}; i++) bus.publish('stop${status}');`;
+    await assert.rejects(run(program), { code: status });
+
+    const bus = new Bus(redis.settings);
+    t.after(() => bus.close(30_000));
+    const attempts = [];
+    bus.on(`stop${status}`, ({ attempt }) => attempts.push(attempt), { group: 'workers' });
+    await until(() => attempts.length === jobs);
+    assert.deepEqual(attempts, Array(jobs).fill(1));
+  });
+}
+
 test('a crash fails the only job that is not acknowledged', async (t) => {
   const program = `
     let started = 0;

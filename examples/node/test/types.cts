@@ -88,3 +88,16 @@ export class Subclass extends Bus {
     return super.request(type, data);
   }
 }
+
+export async function usualArguments() {
+  const bus = new Bus('memory://');
+  bus.publish('mail', 1, { delay: '1h', ttl: new Date(), due: null });
+  bus.on('mail', (job) => job.nack('5s'), { group: null, poll: false });
+  await bus.request('price.of', 'tea', { timeout: '2s' });
+  await bus.history({ since: null });
+  // @ts-expect-error: false is no name
+  bus.subscribe('mail', { durable: false });
+  // @ts-expect-error: a handler needs on()
+  bus.subscribe('mail', () => {});
+  await bus.close(process.env.GRACE_MS);
+}

@@ -1,0 +1,103 @@
+// readme.test.js - runs the README's own lines.
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { before, test } from 'node:test';
+import { promisify } from 'node:util';
+import { Bus } from '../index.js';
+import { until } from './helpers.js';
+import { Redis } from './redis.js';
+
+const readme = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
+const blocks = [...readme.matchAll(/^```[jt]s\n(.*?)^```/gms)].map(([, code]) => code);
+const redis = new Redis();
+before(() => redis.start());
+
+const IMPORT = "import { Bus } from 'evbus';";
+const TIMEOUT_MESSAGE = /a handler was still running/;
+
+/** Makes the time limit of close() expire early. */
+const SHORT_LIMIT =
+  'const { close } = Bus.prototype; Bus.prototype.close = function () { return close.call(this, 50); };';
+
+const block = (marker) =>
+  blocks.find((code) => code.includes(marker)) ?? assert.fail(`no example has ${marker}`);
+
+/** Runs a program, which must exit with status 0. */
+function run(...parts) {
+  const program = parts
+    .join('\n')
+    .replace("'evbus'", JSON.stringify(new URL('../index.js', import.meta.url)));
+  const env = {
+    ...process.env,
+    EVBUS_REDIS_URL: `unix://${redis.settings['redis.path']}`,
+    EVBUS_FFI_H: undefined,
+  };
+  return promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program], {
+    env,
+    timeout: 60_000,
+    killSignal: 'SIGKILL',
+  });
+}
+
+test('the first program warns of nothing', async () => {
+  assert.equal((await run(blocks[0])).stderr, '');
+});
+
+test('the first program prints the timeout if a handler outlasts it', async () => {
+  const slowHandler = 'console.log = () => new Promise(() => {});';
+  assert.match((await run(SHORT_LIMIT, slowHandler, blocks[0])).stderr, TIMEOUT_MESSAGE);
+});
+
+for (const [name, marker] of Object.entries({
+  worker: 'concurrency: 4',
+  'Next.js module': 'globalThis.bus',
+})) {
+  test(`the ${name} prints the timeout, and returns a job that outlasts it`, async (t) => {
+    const slowJob = `
+      function sendInvoice() {
+        process.kill(process.pid, 'SIGTERM');
+        return new Promise(() => {});
+      }
+      await bus.connected(30000);
+      bus.publish('order.paid');`;
+    assert.match((await run(IMPORT, SHORT_LIMIT, block(marker), slowJob)).stderr, TIMEOUT_MESSAGE);
+
+    const bus = new Bus(redis.settings);
+    t.after(() => bus.close(30_000));
+    const attempts = [];
+    bus.on('order.paid', ({ attempt }) => attempts.push(attempt), { group: 'invoices' });
+    await until(() => attempts.length > 0);
+    assert.deepEqual(attempts, [1]);
+  });
+}
+
+test('one pattern keeps related types in order', async () => {
+  const publishing = `
+    for (let id = 0; id < 100; id++) for (const verb of ['joined', 'left', 'joined']) bus.publish('user.' + verb, { id });
+    await bus.close(30000);
+    console.log(online.size);`;
+  const { stdout, stderr } = await run(
+    IMPORT,
+    'const bus = new Bus(), online = new Set();',
+    block('user.joined'),
+    publishing,
+  );
+  assert.deepEqual([stdout, stderr], ['100\n', '']);
+});
+
+test('the stream ends its subscription when the client leaves', async () => {
+  const visit = `
+    import { once } from 'node:events';
+    import { createServer, get } from 'node:http';
+    const bus = new Bus();
+    const server = createServer(streamNews).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const [response] = await once(get({ host: '127.0.0.1', port: server.address().port }), 'response');
+    bus.publish('news.local', 7);
+    process.stdout.write((await once(response, 'data'))[0]);
+    response.destroy();
+    server.close();`; // an open subscription would keep the process alive
+  const { stdout, stderr } = await run(IMPORT, block('streamNews'), visit);
+  assert.deepEqual([stdout, stderr], ['data: 7\n\n', '']);
+});
