@@ -19,15 +19,16 @@ from ._answer import in_handler
 from ._correlation import correlate
 from ._event import Event
 from ._group import Group
-from ._handler import Callback, Handler, Spec, Trace
+from ._handler import Callback, Spec, Trace
 from ._inputs import in_job, inherit, name_trigger, tie_to_input
 from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
 from ._lib import BusHandle, Code, api, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
-from ._options import given, log, option_string
+from ._options import given, option_string
 from ._queue import BATCH
 from ._room import Waiters, when_room
+from ._roster import Roster
 from ._signals import on_termination
 from ._subscription import Events, Subscription
 from ._tasks import Tasks, is_coroutine_function, running_loop
@@ -35,8 +36,6 @@ from ._threads import Threads
 
 H = TypeVar("H", bound=Callable[[Event], object])
 T = TypeVar("T")
-
-NO_LOOP_WARNING = 5.0  # seconds after which a coroutine handler without an event loop is reported
 
 
 class Flag(IntFlag):
@@ -87,9 +86,9 @@ class Bus:
         self._trace_publish = trace_publish
         self._trace_handle = trace_handle
         self._keeps_thread_locals = bool(keep_thread_locals)
-        self._declared: List[Tasks] = []  # coroutine handlers that were subscribed without an event loop
+        self._roster = Roster()
         self._inherited: List[Spec] = []  # the handlers of the parent process
-        self._permanent: Optional[List[Handler]] = None  # the handlers at the first `with`
+        self._was_entered = False
         self._waiters = Waiters()
         self._apublished = 0
         self._depth = 0  # of `with` blocks
@@ -108,7 +107,7 @@ class Bus:
         """The C bus of this process, for the functions of evbus.lib."""
         if self._handle.pid != os.getpid():
             self._reopen()
-        if self._declared:
+        if self._roster.declared:
             self._start_declared()
         return self._handle
 
@@ -116,7 +115,7 @@ class Bus:
         with _lock():
             parent = self._handle
             if parent.pid != os.getpid() and not parent.closing:
-                handlers = [one for one in parent.handlers if one._handle and one not in self._declared]
+                handlers = [one for one in parent.handlers if one._handle and id(one) not in self._roster.declared]
                 self._inherited += [handler.spec for handler in handlers]
                 self._open()
 
@@ -124,7 +123,7 @@ class Bus:
         loop = running_loop()
         if loop and not self._handle.closing and not in_handler(self._handle):  # a handler's own loop ends soon
             with _lock():
-                for handler in self._declared:
+                for handler in list(self._roster.declared.values()):
                     try:
                         handler.start(self._handle, loop)
                     except Exception:
@@ -142,24 +141,22 @@ class Bus:
 
     def _enter(self) -> None:
         with _lock():
-            if self._permanent is None:
-                present = list(self._handle.handlers) if self._handle.pid == os.getpid() else []
-                self._permanent = list({*self._declared, *present})
+            if not self._was_entered:
+                self._was_entered = True
+                self._roster.make_permanent(self._handle.handlers if self._handle.pid == os.getpid() else [])
             elif self._handle.closing and not self._depth:
-                self._restore([handler for handler in self._permanent if not handler._cancelled])
-            for handler in self._declared:
+                self._restore()
+            for handler in list(self._roster.declared.values()):
                 handler.context = contextvars.copy_context()
-            if self._declared and running_loop():
+            if self._roster.declared and running_loop():
                 self.handle  # starts them
             self._depth += 1
 
-    def _restore(self, handlers: List[Handler]) -> None:
+    def _restore(self) -> None:
         if self._handle.pid == os.getpid() and any(map(self._settings.get, ("outbox.file", "http.listen"))):
             _closing.free(self._handle)  # otherwise the old bus keeps them while an event refers to it
         self._open()
-        self._declared = [handler for handler in handlers if isinstance(handler, Tasks)]
-        for handler in handlers:
-            handler.attach(self._handle)
+        self._roster.restore(self._handle)
 
     def __enter__(self) -> Bus:
         self._enter()
@@ -193,12 +190,14 @@ class Bus:
         if self._handle.pid == os.getpid():
             _closing.close(self._handle, self._close_timeout(timeout))
         self._handle.closing = True
+        self._roster.drop_declared()
 
     async def aclose(self, timeout: Optional[float] = None) -> None:
         """close() for asyncio. Coroutines that outlast the timeout are cancelled, and their events are returned."""
         if self._handle.pid == os.getpid():
             await _closing.aclose(self.handle, self._close_timeout(timeout))
         self._handle.closing = True
+        self._roster.drop_declared()
 
     def run(self) -> None:
         """Run an event loop with serve(). This is the last line of a worker, whatever its kind of handlers."""
@@ -420,12 +419,7 @@ class Bus:
             return handler
         if bus.closing:  # the library has not been asked yet, and the next `with` would discard the handler
             raise error(Code.ECLOSED, "the bus is closed")
-        if not self._declared:
-            timer = threading.Timer(NO_LOOP_WARNING, _warn_without_loop, [self._declared])
-            os.register_at_fork(after_in_parent=timer.cancel)  # the loops are then in the children
-            timer.daemon = True
-            timer.start()
-        self._declared.append(handler)
+        self._roster.declare(handler)
         return handler
 
     def events(
@@ -628,9 +622,3 @@ _locks: Dict[int, threading.RLock] = {}
 def _lock() -> threading.RLock:
     """One for each process, because another thread may hold the parent's at a fork."""
     return _locks.setdefault(os.getpid(), threading.RLock())
-
-
-def _warn_without_loop(declared: List[Tasks]) -> None:
-    patterns = ", ".join(one.pattern for one in declared if not (one.has_started or one._cancelled))
-    if patterns:
-        log.warning("the handlers of %s wait for an event loop: use `async with bus` or bus.run()", patterns)

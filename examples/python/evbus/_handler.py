@@ -10,7 +10,7 @@ import itertools
 import threading
 import weakref
 from contextlib import suppress
-from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Tuple
+from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Set, Tuple
 
 from ._answer import this_thread
 from ._calls import Call
@@ -53,6 +53,9 @@ def refuse_unfinished(result: object) -> None:
 class Handler(Subscription):
     """A subscription that calls a function with each event."""
 
+    # Weak, because a cycle would keep a dropped bus open until a garbage collection.
+    on_release: Optional[weakref.WeakMethod[Callable[[Handler], None]]] = None
+
     def __init__(self, bus: BusHandle, spec: Spec) -> None:
         super().__init__(spec.pattern)
         self.spec = spec
@@ -68,6 +71,21 @@ class Handler(Subscription):
     def attach(self, bus: BusHandle) -> None:
         """Subscribe, for the first time or on the successor of a closed bus."""
         raise NotImplementedError
+
+    def cancel(self) -> None:
+        self._unsubscribe()  # first, so that the events that are returned are not redelivered here
+        self._cancelled = True
+        self._handle = None  # an event loop on another thread may just have subscribed it
+        self._release()
+
+    def _release(self, active: Optional[Set[Handler]] = None) -> None:
+        """Every end of a subscription leads here. Once no call runs, pass the handlers of its bus as `active`."""
+        if active is not None:
+            active.discard(self)
+
+        forget = self.on_release() if self.on_release else None
+        if forget:
+            forget(self)
 
     def is_busy(self) -> bool:
         """Whether closing has to wait for it, beyond what the library knows."""
@@ -234,7 +252,7 @@ def _handle(_sub: int, event: int, number: int) -> int:
 
 def _forget(number: int) -> None:
     handler, bus = Callback.active.pop(number)
-    bus.handlers.discard(handler)
+    handler._release(bus.handlers)
 
 
 _on_event = EVENT_FN(_handle)

@@ -88,6 +88,8 @@ class Tasks(Handler):
             self._watch(True)
             self.has_started = True
             bus.handlers.add(self)
+            if self._cancelled:  # meanwhile, by another thread
+                self.cancel()
 
     def _watch(self, on: bool) -> None:
         """Tests wait for its events only while it has an event loop."""
@@ -110,7 +112,10 @@ class Tasks(Handler):
         if self._ended or self._handle is None:
             self._queue = None
         self._watch(False)
-        self._bus.handlers.discard(self)
+        if self._ended:
+            self._release(self._bus.handlers)
+        else:  # the next event loop may continue it
+            self._bus.handlers.discard(self)
         self._run = None
 
     def is_busy(self) -> bool:
@@ -131,8 +136,13 @@ class Tasks(Handler):
 
     def cancel(self) -> None:
         """End it. Calls that are running finish."""
-        self._unsubscribe()
-        self._cancelled = True
+        super().cancel()
+
+        run = self._run
+        if run and (not run.running or run.loop.is_closed()):  # the event loop may never run the tasks to their end
+            for task in list(run.tasks):
+                setattr(task, "_log_destroy_pending", False)
+            self._release(self._bus.handlers)
 
     async def abort(self) -> None:
         self.cancel()
