@@ -12,6 +12,7 @@ import time
 from concurrent.futures import Future, wait
 from typing import Any, Callable, Dict, Generator, List, NamedTuple, Optional, Tuple, TypeVar, cast
 
+from ._arguments import Seconds, as_timeout
 from ._event import Event
 from ._lib import DONE_FN, LIST_FN, REPLY_FN, REPORT_FN, TEXT_FN, BusHandle, Code, ListHandle, Timeout
 from ._lib import error, lib
@@ -43,8 +44,9 @@ def check_may_wait() -> None:
         raise error(Code.EDEADLK, 'only a handler with deliver="workers" can wait for an answer')
 
 
-def patient(timeout: Optional[float], function: Callable[..., Any], *arguments: object) -> Any:
+def patient(given: Optional[Seconds], function: Callable[..., Any], *arguments: object) -> Any:
     """The result of function(*arguments, timeout_ms), which is called again and again until the time is over."""
+    timeout = as_timeout(given)
     end = math.inf if timeout is None else time.monotonic() + timeout
     while True:
         left = end - time.monotonic()
@@ -82,7 +84,11 @@ class Answer(Future[T]):
     def __bool__(self) -> bool:
         raise TypeError("the answer may not be there yet: await it, or call its result()")
 
-    def result(self, timeout: Optional[float] = None) -> T:
+    def exception(self, timeout: Optional[Seconds] = None) -> Optional[BaseException]:
+        return super().exception(None if self.done() else as_timeout(timeout))
+
+    def result(self, timeout: Optional[Seconds] = None) -> T:
+        timeout = None if self.done() else as_timeout(timeout)
         pool = this_thread.pool
         if self._request_type and pool is not None and pool is self.bus.pool and not self.done():
             check_may_wait()

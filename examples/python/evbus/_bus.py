@@ -6,18 +6,19 @@ import asyncio
 import contextlib
 import contextvars
 import json
-import math
 import os
 import threading
-from datetime import timedelta
-from enum import IntFlag
+from enum import Enum, IntFlag
 from typing import Any, Callable, Dict, List, Literal, NoReturn, Optional, TypeVar, Union
 
 from . import _closing
 from ._answer import SLICE, Answer, Report, as_event, as_events, as_none, as_objects, ask, check_may_wait, patient
 from ._answer import in_handler
+from ._arguments import Name, Seconds, as_flags, as_optional_text, as_switch, as_text, as_timeout_ms, as_ttl_ms
+from ._arguments import check_callable, warn
+from ._changes import warn_of_changes
 from ._correlation import correlate
-from ._event import Event
+from ._event import Event, handle_of
 from ._group import Group
 from ._handler import Callback, Spec, Trace
 from ._inputs import in_job, inherit, name_trigger, tie_to_input
@@ -25,7 +26,7 @@ from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
 from ._lib import BusHandle, Code, api, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
-from ._options import given, option_string
+from ._options import LONGEST_MS, given, option_string
 from ._queue import BATCH
 from ._room import Waiters, when_room
 from ._roster import Roster
@@ -79,13 +80,20 @@ class Bus:
         keep_thread_locals: Optional[bool] = False,
         **settings: Optional[Option],
     ) -> None:
+        hooks = {"password_source": password_source, "trace_publish": trace_publish, "trace_handle": trace_handle}
+        for name, hook in hooks.items():
+            if hook is not None:
+                check_callable(name, hook)
+
         if url is not None:
+            if settings.get("redis_url") not in (None, url):
+                warn("redis_url", settings["redis_url"], "is ignored, because url is given too: pass only one")
             settings["redis_url"] = url
         values = {key: value for key, value in settings.items() if value is not None}
         self._settings = Settings(values, config_file, env_prefix, password_source)
         self._trace_publish = trace_publish
         self._trace_handle = trace_handle
-        self._keeps_thread_locals = bool(keep_thread_locals)
+        self._keeps_thread_locals = as_switch("keep_thread_locals", keep_thread_locals)
         self._roster = Roster()
         self._inherited: List[Spec] = []  # the handlers of the parent process
         self._was_entered = False
@@ -178,24 +186,21 @@ class Bus:
         finally:
             self._depth = max(0, self._depth - 1)
 
-    def _close_timeout(self, timeout: Optional[float]) -> float:
-        return self._handle.close_timeout if timeout is None else timeout
-
-    def close(self, timeout: Optional[float] = None) -> None:
+    def close(self, timeout: Optional[Seconds] = None) -> None:
         """Wait until all events are sent and handled, and disconnect. After evbus.Timeout, closing continues.
 
         Without a timeout, the setting close_timeout counts, as in `with` and at the end of the program. Inside a
         handler, closing only starts.
         """
         if self._handle.pid == os.getpid():
-            _closing.close(self._handle, self._close_timeout(timeout))
+            _closing.close(self._handle, timeout)
         self._handle.closing = True
         self._roster.drop_declared()
 
-    async def aclose(self, timeout: Optional[float] = None) -> None:
+    async def aclose(self, timeout: Optional[Seconds] = None) -> None:
         """close() for asyncio. Coroutines that outlast the timeout are cancelled, and their events are returned."""
         if self._handle.pid == os.getpid():
-            await _closing.aclose(self.handle, self._close_timeout(timeout))
+            await _closing.aclose(self.handle, timeout)
         self._handle.closing = True
         self._roster.drop_declared()
 
@@ -219,6 +224,7 @@ class Bus:
         if self._trace_publish is None:
             return send(event.handle)
         with self._trace_publish(event):
+            warn_of_changes(event)
             return send(event.handle)
 
     def _send_waiting(self, event: Event, flags: int, send: Callable[[Any, int], T]) -> T:
@@ -235,15 +241,15 @@ class Bus:
 
     def publish(
         self,
-        event: Union[str, Event],
+        event: Union[Name, Event],
         data: object = None,
         flags: Optional[int] = 0,
         *,
-        delay: Union[float, timedelta, None] = None,
+        delay: Optional[Seconds] = None,
         cause: Optional[Event] = None,
-        correlation: Optional[str] = None,
+        correlation: Optional[Name] = None,
     ) -> None:
-        """Publish an event, or a type with data: bytes, or anything that JSON knows.
+        """Publish an event, or a type with data: bytes, or any other value that Event takes.
 
         It waits only with the setting publish_wait, for room, and lets other threads run meanwhile. It never blocks an
         event loop: there, a lack of room raises at once, and apublish() waits.
@@ -253,24 +259,25 @@ class Bus:
         that id, and takes precedence over the cause's and over evbus.correlation().
         """
         event = _event(self._handle, event, data, delay, cause, correlation)
+        bits = as_flags(flags) if flags else 0
         if in_job():
-            flags = int(flags or 0) | Flag.FOLLOW_UP.value
+            bits |= Flag.FOLLOW_UP.value
         if self._handle.publish_wait:
-            self._send_waiting(event, int(flags or 0), self._publish)
+            self._send_waiting(event, bits, self._publish)
         elif self._trace_publish is None:  # the usual case, which saves two calls
-            lib.evbus_publish_event(self.handle, event.handle, flags or 0)
+            lib.evbus_publish_event(self.handle, event.handle, bits)
         else:
-            self._send(event, lambda one: int(lib.evbus_publish_event(self.handle, one, flags or 0)))
+            self._send(event, lambda one: int(lib.evbus_publish_event(self.handle, one, bits)))
 
     async def apublish(
         self,
-        event: Union[str, Event],
+        event: Union[Name, Event],
         data: object = None,
         flags: Optional[int] = 0,
         *,
-        delay: Union[float, timedelta, None] = None,
+        delay: Optional[Seconds] = None,
         cause: Optional[Event] = None,
-        correlation: Optional[str] = None,
+        correlation: Optional[Name] = None,
     ) -> None:
         """publish() for asyncio: waits for room for up to the setting publish_wait, while the event loop runs.
 
@@ -278,9 +285,11 @@ class Bus:
         lets other tasks run after it has published, so a cancelled call may have published its event.
         """
         event = _event(self._handle, event, data, delay, cause, correlation)
-        bits = int(flags or 0) | Flag.NO_WAIT.value | (Flag.FOLLOW_UP.value if in_job() else 0)
+        bits = as_flags(flags) | Flag.NO_WAIT.value | (Flag.FOLLOW_UP.value if in_job() else 0)
         handle, seconds = event.handle, self._handle.publish_wait
         with self._trace_publish(event) if self._trace_publish else contextlib.nullcontext():
+            if self._trace_publish:
+                warn_of_changes(event)
             if seconds:
                 type = lib.evbus_event_type(handle)
                 await self._waiters.when_room(seconds, type, bits, lambda: self._publish(handle, bits))
@@ -292,13 +301,13 @@ class Bus:
 
     def publish_report(
         self,
-        event: Union[str, Event],
+        event: Union[Name, Event],
         data: object = None,
         flags: Optional[int] = 0,
         *,
-        delay: Union[float, timedelta, None] = None,
+        delay: Optional[Seconds] = None,
         cause: Optional[Event] = None,
-        correlation: Optional[str] = None,
+        correlation: Optional[Name] = None,
     ) -> Answer[Report]:
         """Publish an event; the answer is its delivery report."""
         event = _event(self._handle, event, data, delay, cause, correlation)
@@ -307,20 +316,21 @@ class Bus:
             return ask(Report._make, api.evbus_publish_report, self.handle, one, bits)
 
         if self._handle.publish_wait:
-            return self._send_waiting(event, int(flags or 0), send)
-        return self._send(event, lambda one: send(one, flags or 0))
+            return self._send_waiting(event, as_flags(flags), send)
+        return self._send(event, lambda one: send(one, as_flags(flags)))
 
     def request(
         self,
-        event: Union[str, Event],
+        event: Union[Name, Event],
         data: object = None,
-        timeout: Optional[float] = None,
+        timeout: Optional[Seconds] = None,
         *,
         cause: Optional[Event] = None,
-        correlation: Optional[str] = None,
+        correlation: Optional[Name] = None,
     ) -> Answer[Event]:
         """Publish a request; its answer is the reply."""
-        options = None if timeout is None else f"timeout={round(timeout * 1000)}ms"
+        timeout_ms = as_timeout_ms(timeout, longest=LONGEST_MS["request_timeout"])
+        options = None if timeout_ms is None else f"timeout={timeout_ms}ms"
         event = _event(self._handle, event, data, None, cause, correlation)
         answer = self._send(event, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
         answer._request_type = lib.evbus_event_type(event.handle).decode()
@@ -328,7 +338,7 @@ class Bus:
 
     def on(
         self,
-        pattern: str,
+        pattern: Name,
         *,
         group: Optional[str] = None,
         retries: Union[int, Literal["forever"], None] = None,
@@ -354,6 +364,10 @@ class Bus:
     ) -> Callable[[H], H]:
         """Subscribe the function that follows: @bus.on("task.*", group="crew"). See subscribe()."""
         options: Dict[str, Any] = given(locals(), "pattern", "options")
+        if callable(pattern):
+            warn("pattern", pattern, 'subscribes nothing: write @bus.on("task.*"), with a pattern')
+        if "options" in unknown:
+            warn("options", unknown.get("options"), "is ignored: pass each option as a keyword argument")
 
         def subscribe(handler: H) -> H:
             self.subscribe(pattern, handler, **options)
@@ -363,7 +377,7 @@ class Bus:
 
     def subscribe(
         self,
-        pattern: str,
+        pattern: Name,
         handler: Callable[[Event], object],
         *,
         group: Optional[str] = None,
@@ -402,6 +416,8 @@ class Bus:
         on N threads of its own. A coroutine function runs on the present event loop. If there is none yet, it starts
         when a loop first uses the bus, as `async with bus` and run() do.
         """
+        pattern = as_text("pattern", pattern)
+        check_callable("handler", handler)
         return self._subscribe(Spec(pattern, handler, given(locals(), "pattern", "handler"), self._trace_handle))
 
     def _subscribe(self, spec: Spec) -> Subscription:
@@ -424,7 +440,7 @@ class Bus:
 
     def events(
         self,
-        pattern: str,
+        pattern: Name,
         *,
         group: Optional[str] = None,
         retries: Union[int, Literal["forever"], None] = None,
@@ -449,11 +465,11 @@ class Bus:
         **unknown: NoReturn,
     ) -> Events:
         """Events to take by `for` or `async for`; the options are those of evbus_queue(3)."""
-        return Events(self.handle, pattern, given(locals(), "pattern"))
+        return Events(self.handle, as_text("pattern", pattern), given(locals(), "pattern"))
 
     def history(
         self,
-        type: Optional[str] = ">",
+        type: Optional[Name] = ">",
         *,
         limit: Optional[int] = None,
         since: Optional[Moment] = None,
@@ -470,29 +486,30 @@ class Bus:
         """Past events, newest first; the query is that of evbus_history(3): limit=10, since="1h", dead=True, ..."""
         return ask(as_events, lib.evbus_history_async, self.handle, option_string({"type": ">", **given(locals())}))
 
-    def cancel(self, type: str, id: str) -> Answer[bool]:
+    def cancel(self, type: Name, id: Name) -> Answer[bool]:
         """Take back an event that was published with a delay; the answer is False if none waits under that id."""
-        return ask(bool, lib.evbus_cancel_async, self.handle, type, id)
+        names = as_optional_text("type", type), as_optional_text("id", id)
+        return ask(bool, lib.evbus_cancel_async, self.handle, *names)
 
     def retry_dead(self, letter: Event) -> Answer[bool]:
         """Redeliver the event of a dead letter to its group; False if it was already retried or dropped."""
-        return ask(bool, api.evbus_dead_retry_async, self.handle, letter.handle)
+        return ask(bool, api.evbus_dead_retry_async, self.handle, handle_of("letter", letter))
 
     def drop_dead(self, letter: Event) -> Answer[bool]:
         """Discard a dead letter; False if it was already retried or dropped."""
-        return ask(bool, api.evbus_dead_drop_async, self.handle, letter.handle)
+        return ask(bool, api.evbus_dead_drop_async, self.handle, handle_of("letter", letter))
 
-    def groups(self, pattern: Optional[str] = None) -> Answer[List[Dict[str, Any]]]:
+    def groups(self, pattern: Optional[Name] = None) -> Answer[List[Dict[str, Any]]]:
         """The statistics of the consumer groups; see evbus_groups_json(3)."""
-        return ask(as_objects, api.evbus_groups_json_async, self.handle, pattern)
+        return ask(as_objects, api.evbus_groups_json_async, self.handle, as_optional_text("pattern", pattern))
 
-    def group(self, type: str, name: str) -> Group:
+    def group(self, type: Name, name: Name) -> Group:
         """A consumer group of this type or pattern, to pause, resume, purge, delete or limit."""
         return Group(lambda: self.handle, type, name)
 
     def jobs(
         self,
-        type: Optional[str] = None,
+        type: Optional[Name] = None,
         *,
         group: Optional[str] = None,
         state: Optional[JobState] = None,
@@ -503,36 +520,34 @@ class Bus:
         data: Optional[bool] = None,
     ) -> Answer[JobPage]:
         """One page of jobs; see evbus_jobs_json(3). Pass its cursor to get the next page, until that is None."""
-        query = {"type": type, "group": group, "state": state, "id": id, "limit": limit, "cursor": cursor}
-        query.update(correlation=correlation, data=data)
-        options = option_string({name: value for name, value in query.items() if value is not None})
+        options = option_string(given(locals()))
         return ask(json.loads, api.evbus_jobs_json_async, self.handle, options)
 
     def run_job(self, ref: str) -> Answer[bool]:
         """Run a scheduled, retrying or dead job now, by its "ref"; False if it has moved since it was listed."""
-        return ask(bool, api.evbus_job_run_async, self.handle, ref)
+        return ask(bool, api.evbus_job_run_async, self.handle, as_optional_text("ref", ref))
 
     def remove_job(self, ref: str) -> Answer[bool]:
         """Remove a job by its "ref"; False if it has moved. It fails with EREMOTE while the job is in flight."""
-        return ask(bool, api.evbus_job_remove_async, self.handle, ref)
+        return ask(bool, api.evbus_job_remove_async, self.handle, as_optional_text("ref", ref))
 
     def durables(self) -> Answer[List[Dict[str, Any]]]:
         """The durable subscriptions and leaders that Redis stores; see evbus_durables_json(3)."""
         return ask(as_objects, api.evbus_durables_json_async, self.handle)
 
-    def delete_durable(self, name: str) -> Answer[None]:
+    def delete_durable(self, name: Name) -> Answer[None]:
         """Delete a checkpoint. It fails with ENOENT if there is none, and with EREMOTE while a process holds it."""
-        return ask(as_none, api.evbus_durable_delete_async, self.handle, name)
+        return ask(as_none, api.evbus_durable_delete_async, self.handle, as_optional_text("name", name))
 
-    def services(self, wait: Optional[float] = None) -> Answer[Dict[str, Any]]:
+    def services(self, wait: Optional[Seconds] = None) -> Answer[Dict[str, Any]]:
         """The status of every connected bus; see evbus_services_json(3).
 
         Buses that have not answered after `wait` seconds (default: the setting request_timeout) are listed as silent.
         """
-        wait_ms = -1 if wait is None else math.ceil(min(max(wait, 0) * 1000, _closing.LONGEST_MS))
-        return ask(json.loads, api.evbus_services_json_async, self.handle, wait_ms)
+        wait_ms = as_timeout_ms(wait, "wait")
+        return ask(json.loads, api.evbus_services_json_async, self.handle, -1 if wait_ms is None else wait_ms)
 
-    def flush(self, timeout: Optional[float] = None) -> None:
+    def flush(self, timeout: Optional[Seconds] = None) -> None:
         """Wait until Redis has accepted or refused all that was published before."""
         patient(timeout, lib.evbus_flush, self.handle)
 
@@ -540,7 +555,7 @@ class Bus:
         """flush() without blocking."""
         return ask(as_none, api.evbus_flush_async, self.handle)
 
-    def wait(self, timeout: Optional[float] = None) -> None:
+    def wait(self, timeout: Optional[Seconds] = None) -> None:
         """Wait until the bus is connected and Redis has confirmed all subscriptions."""
         patient(timeout, lib.evbus_wait_connected, self.handle)
 
@@ -548,24 +563,24 @@ class Bus:
         """Connect now, even if the bus has given up."""
         api.evbus_reconnect(self.handle)
 
-    def claim(self, key: str, ttl: Optional[float] = 0, timeout: Optional[float] = None) -> bool:
+    def claim(self, key: Name, ttl: Optional[Seconds] = 0, timeout: Optional[Seconds] = None) -> bool:
         """Hold a key that only one bus holds at a time, for `ttl` seconds; False: another one has it."""
         check_may_wait()
-        if timeout is None:  # Ctrl-C can interrupt this wait
+        timeout_ms = as_timeout_ms(timeout)
+        if timeout_ms is None:  # Ctrl-C can interrupt this wait
             return self.claim_async(key, ttl).result()
         # The library releases a claim that is won after the timeout.
-        timeout_ms = math.ceil(min(max(timeout, 0) * 1000, _closing.LONGEST_MS))
-        arguments = (self.handle, key, round((ttl or 0) * 1000), timeout_ms)
+        arguments = (self.handle, as_optional_text("key", key), as_ttl_ms(ttl or 0), timeout_ms)
         if threading.current_thread() is threading.main_thread():  # Ctrl-C cannot interrupt a call of the library
             return bool(on_new_thread(lib.evbus_claim, *arguments))
         return bool(lib.evbus_claim(*arguments))
 
-    def claim_async(self, key: str, ttl: Optional[float] = 0) -> Answer[bool]:
+    def claim_async(self, key: Name, ttl: Optional[Seconds] = 0) -> Answer[bool]:
         """claim() without blocking."""
-        return ask(bool, api.evbus_claim_async, self.handle, key, round((ttl or 0) * 1000))
+        return ask(bool, api.evbus_claim_async, self.handle, as_optional_text("key", key), as_ttl_ms(ttl or 0))
 
-    def release(self, key: str) -> None:
-        lib.evbus_release(self.handle, key)
+    def release(self, key: Name) -> None:
+        lib.evbus_release(self.handle, as_optional_text("key", key))
 
     def health(self) -> Dict[str, Any]:
         return dict(json.loads(str(lib.evbus_health_json(self.handle))))
@@ -592,14 +607,21 @@ class Bus:
 
 def _event(
     bus: BusHandle,
-    event: Union[str, Event],
+    event: Union[Name, Event],
     data: object,
-    delay: Union[float, timedelta, None],
+    delay: Optional[Seconds],
     cause: Optional[Event],
-    correlation: Optional[str],
+    correlation: Optional[Name],
 ) -> Event:
-    if isinstance(event, str):
-        event = Event(event, data)
+    if isinstance(event, Event):
+        warn_of_changes(event)
+    elif isinstance(event, (str, Enum)):
+        event, data = Event(event, data), None
+    else:
+        handle_of("event", event, "a string or an Event")  # raises unless it wraps one
+    if data is not None:
+        warn("data", data, "is ignored beside an Event: pass it to Event()")
+
     if delay is not None:
         event._set_delay(delay)
     if cause is not None:

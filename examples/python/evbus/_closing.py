@@ -13,16 +13,15 @@ import time
 import weakref
 from contextlib import suppress
 from ctypes import c_void_p
-from typing import List, Set
+from typing import List, Optional, Set
 
 from ._answer import SLICE, as_none, ask, in_handler, patient, timed_out
+from ._arguments import INT_MAX, Seconds, as_timeout, log
 from ._handler import Callback
 from ._lib import BusHandle, Error, Timeout, api, lib
-from ._options import log
 from ._tasks import Tasks, running_loop
 
 UNLIMITED = -1
-LONGEST_MS = 2**31 - 1
 GRACE = 1.0  # seconds to return unfinished events and save checkpoints, after handlers have used up the timeout
 
 _open: weakref.WeakSet[BusHandle] = weakref.WeakSet()
@@ -55,7 +54,7 @@ def _wait(bus: BusHandle, timeout: float, for_handlers: bool = True) -> None:
         left = max(0, end - time.monotonic())
         busy = for_handlers and _is_busy(bus)
         if busy != was_busy:
-            left_ms = math.ceil(min(left * 1000, LONGEST_MS))
+            left_ms = math.ceil(min(left * 1000, INT_MAX))
             if busy and was_busy is None and timeout >= GRACE:
                 _begin(bus, left_ms)  # durable subscriptions and leaders start only what fits this time
             closed = _begin(bus, UNLIMITED if busy else left_ms)
@@ -73,10 +72,18 @@ def _wait(bus: BusHandle, timeout: float, for_handlers: bool = True) -> None:
             concurrent.futures.wait([closed], min(left, SLICE))
 
 
-def close(bus: BusHandle, timeout: float) -> None:
+def _timeout(bus: BusHandle, given: Optional[Seconds]) -> float:
+    timeout = as_timeout(given)
+    return bus.close_timeout if timeout is None else timeout
+
+
+def close(bus: BusHandle, given: Optional[Seconds]) -> None:
     if in_handler(bus):
         _begin(bus, UNLIMITED)
-    elif any(handler.is_busy() for handler in _coroutines(bus)):
+        return
+
+    timeout = _timeout(bus, given)
+    if any(handler.is_busy() for handler in _coroutines(bus)):
         log.warning("close() cannot wait for coroutines on their own event loop: use `async with` or aclose()")
         with suppress(Error):
             patient(timeout, lib.evbus_flush, bus)
@@ -93,10 +100,12 @@ async def _wait_async(bus: BusHandle, timeout: float) -> None:
         executor.shutdown(wait=False)
 
 
-async def aclose(bus: BusHandle, timeout: float) -> None:
+async def aclose(bus: BusHandle, given: Optional[Seconds]) -> None:
     if in_handler(bus) or any(handler.is_caller() for handler in _coroutines(bus)):
         _begin(bus, UNLIMITED)
         return
+
+    timeout = _timeout(bus, given)
     try:
         await _wait_async(bus, timeout)
     except Timeout:

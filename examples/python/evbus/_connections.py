@@ -17,8 +17,8 @@ from time import CLOCK_MONOTONIC, clock_gettime, sleep
 from typing import Any, Dict, List, Optional
 
 from . import _drivers
+from ._arguments import log
 from ._garbage import CONTAINERS, NOT_SEARCHED, keep_unreachable, nearby
-from ._options import log
 
 SEARCHED = 100  # maximum number of objects that are examined after a call
 ADDRESS_LIFETIME = 10.0  # seconds for which an address is taken to identify an object

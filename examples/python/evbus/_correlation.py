@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Iterator, Optional
 
+from ._arguments import Name, as_optional_text
 from ._event import Event
 from ._lib import lib
 
@@ -16,14 +17,14 @@ _handled: ContextVar[Optional[weakref.ref[Event]]] = ContextVar("evbus_handled",
 
 
 @contextmanager
-def correlation(id: Optional[str]) -> Iterator[None]:
+def correlation(id: Optional[Name]) -> Iterator[None]:
     """Give this correlation id to the events and requests that the block publishes, on any bus; None: no id.
 
     Tasks that the block creates keep the id, and handlers start without it. An event's own id or cause comes first.
     """
     if id is not None:
         Event("check", correlation=id)  # raises unless the library accepts the id
-    token = _scope.set(id)
+    token = _scope.set(as_optional_text("correlation", id))
     try:
         yield
     finally:

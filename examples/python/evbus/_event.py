@@ -7,23 +7,24 @@ import ctypes
 import struct
 import weakref
 from ctypes import byref, c_void_p
-from datetime import datetime, timedelta, timezone
-from json import JSONDecoder, JSONEncoder
+from datetime import date, datetime, timedelta, timezone
 from typing import Any, Callable, Dict, Generic, List, Mapping, Optional, Tuple, TypeVar, Union
 
+from ._arguments import Name, Seconds, as_milliseconds, as_optional_text, as_reason, as_redelivery_ms, as_text
+from ._arguments import as_ttl_ms, as_utc, refusal, warn
+from ._changes import warn_of_changes, watch_attrs
+from ._json import as_json_text, from_json, simplified, to_json
 from ._lib import BusHandle, Code, EventHandle, api, error, lib
 
 T = TypeVar("T")
+Reason = Union[Name, BaseException]
 Record = Tuple[bytes, bytes, bytes, int]  # an event as a value: its type, fields (JSON), data and flags
 
 HAS_DATA, IS_JSON, IS_REQUEST, IS_ANSWER = 1, 2, 4, 8
-INT_MAX = 2**31 - 1
 HEADER = struct.Struct("=4I")
 TEXTS = ("id", "version", "source", "correlation")
 ORIGINS = {1: "local", 2: "redis", 3: "replay"}
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
-to_json = JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
-from_json = JSONDecoder().decode
 
 
 def records(events: object, count: int) -> List[Record]:
@@ -45,8 +46,8 @@ def records(events: object, count: int) -> List[Record]:
     return found
 
 
-def _microseconds(time: datetime) -> int:
-    return (time.astimezone(timezone.utc) - EPOCH) // timedelta(microseconds=1)
+def _microseconds(parameter: str, time: date) -> int:
+    return (as_utc(parameter, time) - EPOCH) // timedelta(microseconds=1)
 
 
 class _cached(Generic[T]):
@@ -68,6 +69,9 @@ class _cached(Generic[T]):
 class Event:
     """An event. Its data is bytes, or anything that JSON knows; `json` is data that is JSON text already.
 
+    Data and attributes can also hold dataclasses, pydantic models, dates, times, UUIDs, Decimals and Enums. They are
+    encoded here, so later changes to them are not sent.
+
     `cause` is the event that led to this one, and `ttl` the longest wait for Redis in seconds. With `delay` in
     seconds, or `due`, Redis keeps the event and publishes it later.
 
@@ -79,6 +83,7 @@ class Event:
     _value: Optional[Record] = None  # set once the event cannot change
     _parsed: Optional[Dict[str, Any]] = None  # the fields of _value
     _schedule: Optional[Tuple[str, int]] = None  # the library has no getter for it
+    _given_time: Optional[date] = None
     _answered = False
     _refused = False
     _completed = False
@@ -88,65 +93,81 @@ class Event:
     _is_job = False
     _cause: Optional[weakref.ref[Event]] = None
     _requeued = False
+    _lent_attrs: Optional[Tuple[Dict[str, Any], Dict[str, Any]]] = None  # see watch_attrs()
 
     def __init__(
         self,
-        type: str,
+        type: Name,
         data: object = None,
         *,
         json: Union[str, bytes, None] = None,
         attrs: Optional[Mapping[str, object]] = None,
-        id: Optional[str] = None,
-        version: Optional[str] = None,
-        source: Optional[str] = None,
-        correlation: Optional[str] = None,
+        id: Optional[Name] = None,
+        version: Optional[Name] = None,
+        source: Optional[Name] = None,
+        correlation: Optional[Name] = None,
         cause: Optional[Event] = None,
-        ttl: Optional[float] = None,
-        delay: Union[float, timedelta, None] = None,
-        due: Optional[datetime] = None,
-        time: Optional[datetime] = None,
+        ttl: Optional[Seconds] = None,
+        delay: Optional[Seconds] = None,
+        due: Optional[date] = None,
+        time: Optional[date] = None,
     ) -> None:
-        self.handle = handle = lib.evbus_event_new(type)
+        self.handle = handle = lib.evbus_event_new(type if isinstance(type, str) else as_optional_text("type", type))
+        if json is not None and data is not None:
+            warn("data", data, "is given together with json, and only one is sent: pass either")
         if isinstance(data, (bytes, bytearray, memoryview)):
             content = bytes(data)
             lib.evbus_event_set_bytes(handle, content, len(content))
         elif data is not None or json is not None:
-            text = to_json(data) if json is None else json
-            text = text.encode() if isinstance(text, str) else text
+            text = to_json("data", data).encode() if json is None else as_json_text("json", json)
             lib.evbus_event_set_json(handle, text, len(text))
+
         if cause is not None:
             self._set_cause(cause)
-        for name, value in zip(TEXTS, (id, version, source, correlation)):
-            if value is not None:
-                self._set_text(name, value)
-        for name, attribute in (attrs or {}).items():
-            self.set_attr(name, attribute)
+        if id is not None:
+            lib.evbus_event_set_id(handle, as_text("id", id))
+        if version is not None:
+            lib.evbus_event_set_version(handle, as_text("version", version))
+        if source is not None:
+            lib.evbus_event_set_source(handle, as_text("source", source))
+        if correlation is not None:
+            lib.evbus_event_set_correlation(handle, as_text("correlation", correlation))
+        if attrs:
+            self._set_attrs(attrs)
+
         if ttl is not None:
-            lib.evbus_event_set_ttl(handle, round(ttl * 1000))
+            lib.evbus_event_set_ttl(handle, as_ttl_ms(ttl))
         if time is not None:
-            api.evbus_event_set_time_us(handle, _microseconds(time))
+            api.evbus_event_set_time_us(handle, _microseconds("time", time))
+            self._given_time = time
         if delay is not None and due is not None:
             raise error(Code.EINVAL, "an event has either a delay or a due time")
         if delay is not None:
             self._set_delay(delay)
         if due is not None:
-            self._set_schedule("due", _microseconds(due))
+            self._set_schedule("due", _microseconds("due", due))
 
     def _set_text(self, name: str, value: object) -> None:
-        if not isinstance(value, str):
-            raise TypeError(f"{name} must be a string, not {type(value).__name__}")
-        getattr(lib, f"evbus_event_set_{name}")(self.handle, value)
+        getattr(lib, f"evbus_event_set_{name}")(self.handle, as_text(name, value))
+
+    def _set_attrs(self, attrs: Mapping[str, object]) -> None:
+        if not hasattr(attrs, "items"):
+            raise refusal("attrs", attrs, "a mapping")
+        for name, value in attrs.items():
+            self.set_attr(name, value)
 
     def _set_cause(self, cause: Event) -> None:
-        lib.evbus_event_set_cause(self.handle, cause.handle)
+        lib.evbus_event_set_cause(self.handle, handle_of("cause", cause))
         self._cause = weakref.ref(cause)
 
-    def _set_delay(self, delay: Union[float, timedelta]) -> None:
-        self._set_schedule("delay", round(1000 * (delay.total_seconds() if isinstance(delay, timedelta) else delay)))
+    def _set_delay(self, delay: Seconds) -> None:
+        self._set_schedule("delay", as_milliseconds("delay", delay))
 
     def _set_schedule(self, kind: str, value: int) -> None:
         (lib.evbus_event_set_delay if kind == "delay" else api.evbus_event_set_due_us)(self.handle, value)
         self._schedule = (kind, value)
+        if self._given_time is not None:
+            warn("time", self._given_time, "is ignored with delay or due: put it into the data or an attribute")
 
     @classmethod
     def received(cls, handle: EventHandle, bus: Optional[BusHandle] = None) -> Event:
@@ -159,7 +180,7 @@ class Event:
     @classmethod
     def from_json(cls, envelope: Union[str, bytes]) -> Event:
         """An unpublished event from a JSON object with a "type", such as to_json() returns."""
-        text = envelope.encode() if isinstance(envelope, str) else envelope
+        text = as_json_text("envelope", envelope)
         return cls.received(api.evbus_event_from_json(text, len(text)))
 
     def to_json(self) -> str:
@@ -171,6 +192,7 @@ class Event:
         envelope = str(api.evbus_event_to_json(self.handle))
         if self._is_published():
             return envelope
+        warn_of_changes(self)
         if self._schedule:
             raise error(Code.EINVAL, "an envelope cannot hold a delay or a due time")
         complete = self.from_json(envelope)  # generates a missing id and time
@@ -204,11 +226,12 @@ class Event:
             typed = name in fields.get("typed", ())
             (lib.evbus_event_set_attr_json if typed else lib.evbus_event_set_attr)(event.handle, name, text)
         if self._schedule:
+            event._given_time = None
             event._set_schedule(*self._schedule)
         return event
 
     def __getstate__(self) -> Dict[str, Any]:
-        local = ("handle", "_bus", "_address", "_cause")
+        local = ("handle", "_bus", "_address", "_cause", "_lent_attrs")
         state = {name: value for name, value in vars(self).items() if name not in local}
         return {**state, "_value": self._record()}
 
@@ -339,20 +362,25 @@ class Event:
     @property
     def attrs(self) -> Dict[str, str]:
         """The attributes; those that are no texts as JSON."""
-        return dict(self._fields().get("attrs", ()))
+        return watch_attrs(self, dict(self._fields().get("attrs", ())))
 
     @property
     def typed_attrs(self) -> Dict[str, Any]:
         """The attributes as they were published: strings, numbers, booleans, lists and dictionaries."""
         typed = self._fields().get("typed", ())
-        return {name: from_json(text) if name in typed else text for name, text in self.attrs.items()}
+        attrs = {name: from_json(text) if name in typed else text for name, text in self.attrs.items()}
+        return watch_attrs(self, attrs)
 
-    def set_attr(self, name: str, value: object) -> None:
+    def set_attr(self, name: Name, value: object) -> None:
         """Set an attribute of an unpublished event. None sets nothing."""
+        if value is not None and not isinstance(name, str):
+            name = as_text("an attribute's name", name)
+
+        value = simplified(value)
         if isinstance(value, str):
             lib.evbus_event_set_attr(self.handle, name, value)
         elif value is not None:
-            lib.evbus_event_set_attr_json(self.handle, name, to_json(value))
+            lib.evbus_event_set_attr_json(self.handle, name, to_json("attrs", value))
         if self._value is not None and self._bus is None:  # an unpickled event now has a C event of its own
             self._value = self._parsed = None
 
@@ -361,14 +389,16 @@ class Event:
         lib.evbus_event_ack(self.handle)
         self._completed = True
 
-    def nack(self, delay: Optional[float] = None, reason: Optional[str] = None) -> None:
+    def nack(self, delay: Optional[Seconds] = None, reason: Optional[Reason] = None) -> None:
         """Report a failure. With group or retries, it is redelivered after `delay` seconds or the usual time."""
-        api.evbus_event_fail(self.handle, -1 if delay is None else round(delay * 1000), reason)
+        api.evbus_event_fail(
+            self.handle, -1 if delay is None else as_redelivery_ms(delay), as_reason("reason", reason)
+        )
         self._completed = True
 
-    def reject(self, reason: Optional[str] = None) -> None:
+    def reject(self, reason: Optional[Reason] = None) -> None:
         """Report a permanent failure. In a group it becomes a dead letter immediately."""
-        api.evbus_event_reject(self.handle, reason)
+        api.evbus_event_reject(self.handle, as_reason("reason", reason))
         self._completed = True
 
     def requeue(self) -> None:
@@ -376,10 +406,9 @@ class Event:
         api.evbus_event_return(self.handle)
         self._completed = self._requeued = True
 
-    def postpone(self, delay: Union[float, timedelta]) -> None:
+    def postpone(self, delay: Seconds) -> None:
         """Redeliver a group's job after `delay` seconds. It has not failed, and this attempt does not count."""
-        seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
-        api.evbus_event_postpone(self.handle, round(max(-INT_MAX, min(seconds * 1000, INT_MAX))))
+        api.evbus_event_postpone(self.handle, as_redelivery_ms(delay))
         self._completed = True
 
     def reply(self, data: object = None, *, json: Union[str, bytes, None] = None) -> None:
@@ -387,10 +416,16 @@ class Event:
         lib.evbus_reply(self._bus, self.handle, Event("reply", data, json=json).handle)
         self._answered = True
 
-    def refuse(self, message: str) -> None:
+    def refuse(self, message: Reason) -> None:
         """Answer a request with an error, which has this message."""
-        lib.evbus_reply_error(self._bus, self.handle, message)
+        lib.evbus_reply_error(self._bus, self.handle, as_reason("message", message))
         self._answered = self._refused = True
 
     def __repr__(self) -> str:
         return f"<evbus.Event {self.type} {self.id}>"
+
+
+def handle_of(parameter: str, event: Event, expected: str = "an Event") -> EventHandle:
+    if not (isinstance(event, Event) or isinstance(getattr(event, "handle", None), EventHandle)):
+        raise refusal(parameter, event, expected)
+    return event.handle

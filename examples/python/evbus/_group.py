@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from enum import Enum
 from typing import Any, Callable, TypeVar
 
 from ._answer import Answer, ask
+from ._arguments import Name, as_count, as_optional_text
 from ._lib import BusHandle, api
 
 T = TypeVar("T")
@@ -13,13 +15,14 @@ T = TypeVar("T")
 class Group:
     """A consumer group, from Bus.group(); see evbus_group_pause(3). Answers are False if nothing has changed."""
 
-    def __init__(self, bus: Callable[[], BusHandle], type: str, name: str) -> None:
+    def __init__(self, bus: Callable[[], BusHandle], type: Name, name: Name) -> None:
         self._bus = bus
-        self.type = type
-        self.name = name
+        self.type: str = type.value if isinstance(type, Enum) else type
+        self.name: str = name.value if isinstance(name, Enum) else name
 
     def _ask(self, convert: Callable[[Any], T], verb: str, *arguments: int) -> Answer[T]:
-        return ask(convert, getattr(api, f"evbus_group_{verb}_async"), self._bus(), self.type, self.name, *arguments)
+        names = as_optional_text("type", self.type), as_optional_text("name", self.name)
+        return ask(convert, getattr(api, f"evbus_group_{verb}_async"), self._bus(), *names, *arguments)
 
     def pause(self) -> Answer[bool]:
         """Stop deliveries to all members. The group keeps collecting events."""
@@ -38,4 +41,4 @@ class Group:
 
     def limit(self, events: int) -> Answer[bool]:
         """Limit the backlog; 0 removes the limit."""
-        return self._ask(bool, "limit", events)
+        return self._ask(bool, "limit", as_count("events", events))

@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Set, Tuple
 
 from ._answer import this_thread
+from ._arguments import log, warn
 from ._calls import Call
 from ._connections import Connections
 from ._correlation import enter_handler
@@ -20,7 +21,7 @@ from ._event import Event
 from ._inputs import enter_event, trigger
 from ._isolation import Eraser, local_eraser
 from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
-from ._options import SHARED, Options, log, option_string, refuse_resumable
+from ._options import ACKS, SHARED, Options, option_string, refuse_resumable
 from ._queue import BATCH
 from ._servers import stores
 from ._subscription import FAILURE_LINE, Subscription
@@ -97,8 +98,13 @@ class Handler(Subscription):
     def _explicit_options(self, defaults: Options, queue_size: int) -> Options:
         refuse_resumable(self.spec.options)
         options = {**defaults, **self.spec.options}
-        if options.get("ack", "next") not in ("next", "call", "explicit"):
+        if options.get("ack", "next") not in ACKS:
             raise error(Code.EINVAL, f'ack must be "next" or "call", not {options["ack"]!r}')
+        if options.get("ack") == "explicit":
+            warn("ack", options["ack"], 'lets a handler acknowledge by returning: pass "call" to call ack() yourself')
+        if "batch" in options:
+            warn("batch", options["batch"], "is ignored, because a handler gets one event for each call: remove it")
+
         options["ack"] = "explicit"
         if self.spec.options.get("key") == "all" and self._in_group and not self._is_pattern:
             options["key"] = "type"  # the same order, but the library knows that it is not this binding's default
@@ -177,25 +183,22 @@ class Handler(Subscription):
 
     def _fail(self, event: Event, problem: BaseException) -> int:
         """Complete the event of a failed call. Never raises, because the event would then count as handled."""
-        reason = type(problem).__name__
-        with suppress(BaseException):
-            reason = str(problem).replace("\0", "?").encode(errors="replace").decode() or reason
         with suppress(BaseException):
             log.error(FAILURE_LINE, self.pattern, type(problem).__name__, event.id, exc_info=problem)
         rejects = event._refused  # the handler has refused it, whether or not retries are left
         if event.is_request and not (event._answered or self._is_pattern):  # a pattern's handler only observes
             with suppress(Error):  # the request has expired
                 if api.evbus_event_is_last_attempt(event.handle):
-                    event.refuse(reason)
+                    event.refuse(problem)
         # A refused request must not run again. A claim retries every event that is not acknowledged.
         ends_claim = event._refused and "claim" in self.spec.options
         with suppress(Error):  # it is already completed
             if ends_claim:
                 event.ack()
             elif rejects:
-                event.reject(reason)
+                event.reject(problem)
             else:
-                event.nack(reason=reason)
+                event.nack(reason=problem)
         return HANDLED if ends_claim else FAILED
 
 

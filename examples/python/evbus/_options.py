@@ -5,21 +5,23 @@ from __future__ import annotations
 import ctypes
 import logging
 import os
-import re
 import sys
 import threading
-from datetime import datetime, timedelta, timezone
-from pathlib import Path
+from datetime import date, datetime, timedelta
+from enum import Enum
+from numbers import Number
+from pathlib import Path, PurePath
 from typing import Any, Callable, Dict, Literal, Mapping, Optional, Union
 
 from . import _servers
-from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, api, error, lib
+from ._arguments import INT_MAX, as_optional_text, as_path, as_seconds, as_utc, log, warn
+from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, Error, api, error, lib
 from ._messages import in_python_terms
 
-Option = Union[str, int, bool, timedelta, datetime]
+Option = Union[str, int, bool, timedelta, date, Enum, PurePath]
 Options = Dict[str, Option]
 Duration = Union[str, timedelta]  # a text has a unit: "500ms", "30s"
-Moment = Union[str, timedelta, datetime]  # an age, a time, a position, or a word such as "all"
+Moment = Union[str, timedelta, date]  # an age, a time, a position, or a word such as "all"
 Scope = Literal["both", "local", "redis"]
 Deliver = Literal["workers", "loop", "inline"]
 Full = Literal["drop-oldest", "drop-newest", "lag"]
@@ -28,11 +30,17 @@ Away = Literal["none", "last"]
 When = Literal["away", "always"]
 FilePath = Union[str, "os.PathLike[str]"]
 
-log = logging.getLogger("evbus")
-
 LEVELS = (logging.NOTSET, logging.ERROR, logging.WARNING, logging.INFO, logging.DEBUG)
-SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400, "": 0}
+ACKS = ("next", "call", "explicit")
 SHARED = ("group", "durable", "leader", "claim")  # options that make a subscription share work with other processes
+NAMES = (*SHARED, "type", "id", "correlation")  # options that take any text
+LONGEST_MS = {  # the library's limits for timeouts
+    "timeout": INT_MAX,
+    "request_timeout": 86_400_000,
+    "close_timeout": 3_600_000,
+    "redis_connect_timeout": 3_600_000,
+    "redis_ping_timeout": 3_600_000,
+}
 
 
 def given(arguments: Mapping[str, Any], *others: str) -> Options:
@@ -41,19 +49,68 @@ def given(arguments: Mapping[str, Any], *others: str) -> Options:
     The library reports the names in `unknown`, whose annotation makes type checkers report them too.
     """
     named = {**arguments, **arguments.get("unknown", {})}
+    if named.get("poll") is False:
+        del named["poll"]
+    if isinstance(named.get("type"), Enum):
+        named["type"] = named["type"].value
+
     skipped = ("self", "unknown", *others)
-    return {name: value for name, value in named.items() if value is not None and name not in skipped}
+    return {
+        name: _converted(name, value, NAMES.__contains__)
+        for name, value in named.items()
+        if value is not None and name not in skipped
+    }
 
 
-def seconds(duration: Option) -> float:
-    """The length of a duration that the library has accepted."""
-    number, unit = re.findall(r"(\d+)\s*([a-z]*)", option_text(duration))[0]
-    return int(number) * SECONDS[unit]
+def _converted(name: str, value: Option, takes_any_text: Callable[[str], bool]) -> Option:
+    """A misread name stays as it is, because Redis may hold a group or a checkpoint under it."""
+    if isinstance(value, Enum) and _has_default_text(value) and not takes_any_text(name):
+        value = value.value
+    if isinstance(value, date) and not takes_any_text(name):
+        return as_utc(name, value)
+    if isinstance(value, timedelta) and name in LONGEST_MS:
+        return min(value, timedelta(milliseconds=LONGEST_MS[name]))
+
+    advice = _misreading(name, value)
+    if advice and takes_any_text(name):
+        warn(name, value, advice)
+    return value
+
+
+def _has_default_text(member: Enum) -> bool:
+    return str(member) == f"{type(member).__name__}.{member.name}"
+
+
+def _misreading(name: str, value: object) -> Optional[str]:
+    """What goes wrong if the value is used as a text, with the cure."""
+    if isinstance(value, bool):
+        return f'is used as the text "{option_text(value)}": pass a string, or None to leave it out'
+    if isinstance(value, Enum):
+        return (
+            "is used by its name: pass its .value, or str() of it to keep that" if _has_default_text(value) else None
+        )
+    if hasattr(type(value), "get_secret_value"):
+        return "is used in its masked form: pass its get_secret_value()"
+    if isinstance(value, timedelta):
+        return "is used as a text, not as a duration: pass a string"
+    if isinstance(value, Number):
+        return "is used as an event type: pass a string, and a count as limit=" if name == "type" else None
+    if isinstance(value, (bytes, bytearray)) or type(value).__str__ is object.__str__:
+        return "is used as its repr(): pass a string"
+    return None
+
+
+def _is_text_setting(name: str) -> bool:
+    try:
+        lib.evbus_config_set(lib.evbus_config_new(), name.replace("_", "."), "any.text")
+    except Error:
+        return False
+    return True
 
 
 def option_text(value: Option) -> str:
     if isinstance(value, datetime):
-        return value.astimezone(timezone.utc).isoformat(timespec="milliseconds")
+        return as_utc("a time", value).isoformat(timespec="milliseconds")
     if isinstance(value, timedelta):
         return f"{round(value.total_seconds() * 1000)}ms"
     return ("yes" if value else "no") if isinstance(value, bool) else str(value)
@@ -91,10 +148,10 @@ class Settings:
         self._config = lib.evbus_config_new()
         default_name = self.get("bus.name")
         for key, value in values.items():
-            self.set(key.replace("_", "."), option_text(value))
+            self.set(key.replace("_", "."), option_text(_converted(key, value, _is_text_setting)))
         if file is not None:
-            api.evbus_config_load_file(self._config, os.fspath(file))
-        lib.evbus_config_load_env(self._config, env_prefix)
+            api.evbus_config_load_file(self._config, as_path("config_file", file))
+        lib.evbus_config_load_env(self._config, as_optional_text("env_prefix", env_prefix))
         if self.get("bus.name") == default_name:
             self.set("bus.name", Path(sys.argv[0]).stem or "python")
         self._password_source = None if password_source is None else _password_callback(password_source)
@@ -117,8 +174,8 @@ class Settings:
         bus: BusHandle = lib.evbus_open(self._config)
         bus.server, bus.path = server, self.get("redis.path")
         bus.pid = os.getpid()
-        bus.close_timeout = seconds(self.get("close.timeout"))
-        bus.publish_wait = seconds(self.get("publish.wait"))
+        bus.close_timeout = as_seconds("close_timeout", self.get("close.timeout"))
+        bus.publish_wait = as_seconds("publish_wait", self.get("publish.wait"))
         bus.inherits = self.get("correlation.inherit").lower() in ("yes", "on", "true", "1")
         bus.lock = threading.RLock()
         bus.handlers = set()
@@ -130,7 +187,11 @@ class Settings:
 def _password_callback(source: Callable[[], str]) -> object:
     def copy(buffer: int, room: int, _: object) -> int:
         try:
-            password = source().encode()
+            text = source()
+            if not hasattr(text, "encode"):
+                warn("the result of password_source", text, "is no password: return a string")
+                return -1
+            password = text.encode()
             if len(password) >= room or b"\0" in password:
                 raise ValueError("the password is too long or has a NUL character")
         except BaseException as problem:  # its text may contain the password

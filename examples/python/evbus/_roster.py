@@ -10,9 +10,9 @@ import threading
 import weakref
 from typing import Dict, Iterable
 
+from ._arguments import log
 from ._handler import Handler
 from ._lib import BusHandle
-from ._options import log
 from ._tasks import Tasks
 
 NO_LOOP_WARNING = 5.0  # seconds after which a coroutine handler without an event loop is reported

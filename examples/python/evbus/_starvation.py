@@ -7,8 +7,8 @@ from concurrent.futures import wait
 from typing import Any, Iterable, Mapping, Optional, TypeVar
 
 from ._answer import Answer
+from ._arguments import log
 from ._lib import Timeout, lib
-from ._options import log
 
 T = TypeVar("T")
 

@@ -12,12 +12,13 @@ from ctypes import byref
 from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, Optional, TypeVar
 
 from ._answer import patient
+from ._arguments import Seconds, check_callable, log, warn
 from ._correlation import enter_handler
 from ._event import Event
 from ._inputs import enter_event, trigger
 from ._isolation import await_in, on_new_thread
 from ._lib import BusHandle, Code, Error, EventHandle, SubHandle, api, error, lib
-from ._options import SHARED, Options, log, option_string, refuse_resumable
+from ._options import ACKS, SHARED, Options, option_string, refuse_resumable
 from ._queue import BATCH, Queue
 
 S = TypeVar("S", bound="Subscription")
@@ -43,7 +44,7 @@ class Subscription:
     def __exit__(self, *_: object) -> None:
         self.cancel()
 
-    def wait(self, timeout: Optional[float] = None) -> None:
+    def wait(self, timeout: Optional[Seconds] = None) -> None:
         """Wait until Redis has confirmed it."""
         patient(timeout, lambda timeout_ms: lib.evbus_sub_wait(self._handle, timeout_ms))
 
@@ -91,6 +92,8 @@ class Events(Subscription):
         room: Options = {}
         if self._explicit:
             refuse_resumable(options)
+            if options.get("ack", "next") not in ACKS:
+                warn("ack", options["ack"], 'is ignored: pass "next" or "call"')
             options = {"key": "none", **options, "ack": "explicit"}
         else:  # the events stay in the queue, where they can still be taken after the bus is closed
             room = {key: options.pop(key) for key in ("size", "bytes", "full") if key in options}
@@ -121,7 +124,7 @@ class Events(Subscription):
             if self._explicit:
                 self._cancelled_queue = queue  # freeing it would return the events that are still being handled
 
-    def get(self, timeout: Optional[float] = None) -> Event:
+    def get(self, timeout: Optional[Seconds] = None) -> Event:
         """The next event. Raises evbus.Timeout, or evbus.Error when the end is reached."""
         event: Event = patient(timeout, self._take_or_raise)
         return event
@@ -191,6 +194,7 @@ class Events(Subscription):
 
     async def feed(self, handler: Callable[[Event], Awaitable[object]]) -> None:
         """Call a coroutine function with each event, one after the other. Bus.subscribe() does more."""
+        check_callable("handler", handler)
 
         async def call(event: Event) -> None:
             enter_handler(event)

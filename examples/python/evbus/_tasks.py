@@ -13,6 +13,7 @@ import weakref
 from contextlib import nullcontext
 from typing import List, Optional
 
+from ._arguments import Seconds, as_seconds
 from ._calls import Call
 from ._correlation import enter_handler
 from ._event import Event
@@ -21,7 +22,7 @@ from ._inputs import enter_event, trigger
 from ._isolation import await_in
 from ._lib import BusHandle, Code, error, lib
 from ._memory import memory
-from ._options import Settings, concurrency, option_string, seconds
+from ._options import Settings, concurrency, option_string, option_text
 from ._queue import BATCH, Batch, Queue
 from ._servers import stores
 from ._subscription import was_cancelled
@@ -129,7 +130,7 @@ class Tasks(Handler):
     def is_caller(self) -> bool:
         return self._run is not None and asyncio.current_task() in self._run.tasks
 
-    def wait(self, timeout: Optional[float] = None) -> None:
+    def wait(self, timeout: Optional[Seconds] = None) -> None:
         if self._queue is None and not (self._cancelled or self._ended):
             raise error(Code.EINVAL, "this subscription begins when an event loop uses the bus: use `async with bus`")
         super().wait(timeout)
@@ -169,7 +170,7 @@ class _Run:
         self._handler = handler
         self._bus = handler._bus
         self._queue = queue
-        self._timeout = seconds(handler.spec.options.get("timeout", 0))
+        self._timeout = as_seconds("timeout", option_text(handler.spec.options.get("timeout", 0)))
         self._turn = asyncio.Lock()
         self._calls = 0  # since the event loop last had a turn
         self.running = 0

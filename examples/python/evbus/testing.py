@@ -6,11 +6,11 @@ import asyncio
 import time
 import uuid
 from contextlib import contextmanager
-from datetime import timedelta
-from typing import Iterator, Optional, Union
+from typing import Iterator, Optional
 
 from . import _calls, _closing, _servers
 from ._answer import this_thread
+from ._arguments import INT_MAX, Seconds, as_count, as_milliseconds, as_switch, as_text
 from ._lib import Code, error
 from ._memory import memory
 from ._servers import RealServerWarning
@@ -18,13 +18,7 @@ from ._tasks import running_loop
 
 __all__ = ["RealServerWarning", "Store"]
 
-Seconds = Union[float, timedelta]
-
 _SERVES, _AWAY, _SILENT = range(3)
-
-
-def _milliseconds(duration: Seconds) -> int:
-    return round((duration if isinstance(duration, timedelta) else timedelta(seconds=duration)).total_seconds() * 1000)
 
 
 def _step(milliseconds: int) -> int:
@@ -51,7 +45,7 @@ class Store:
     """
 
     def __init__(self, url: Optional[str] = None) -> None:
-        self.url = url or f"memory://{uuid.uuid4().hex}"
+        self.url = as_text("url", url) if url else f"memory://{uuid.uuid4().hex}"
         for server in {bus.server for bus in _closing.open_buses() if bus.server}:
             _servers.warn(server)
         memory.evbus_memory_set(self.url, _SERVES)
@@ -66,7 +60,7 @@ class Store:
         """
         if running_loop():
             raise error(Code.EDEADLK, "this would block the event loop: await aadvance() or aidle() instead")
-        left = _step(_milliseconds(seconds))
+        left = _step(as_milliseconds("seconds", seconds))
         while left:
             left = _step(left)
 
@@ -76,7 +70,7 @@ class Store:
 
     async def aadvance(self, seconds: Seconds) -> None:
         """advance() for asyncio. Coroutine handlers run meanwhile."""
-        left = await asyncio.to_thread(_step, _milliseconds(seconds))
+        left = await asyncio.to_thread(_step, as_milliseconds("seconds", seconds))
         while left:
             left = await asyncio.to_thread(_step, left)
 
@@ -87,7 +81,7 @@ class Store:
     @contextmanager
     def outage(self, *, silent: bool = False) -> Iterator[None]:
         """Within the block, connections fail, or with `silent` get no replies. The data stays."""
-        memory.evbus_memory_set(self.url, _SILENT if silent else _AWAY)
+        memory.evbus_memory_set(self.url, _SILENT if as_switch("silent", silent) else _AWAY)
         try:
             yield
         finally:
@@ -95,11 +89,11 @@ class Store:
 
     def delay(self, seconds: Seconds) -> None:
         """Delay everything that the store sends."""
-        memory.evbus_memory_delay(self.url, _milliseconds(seconds))
+        memory.evbus_memory_delay(self.url, as_milliseconds("seconds", seconds))
 
     def lose_answers(self, count: int) -> None:
         """Run the next `count` commands that publish, but disconnect instead of replying."""
-        memory.evbus_memory_lose_answers(self.url, count)
+        memory.evbus_memory_lose_answers(self.url, as_count("count", count, INT_MAX))
 
     def clear(self) -> None:
         """Empty the store and end its faults. Open buses discard their pending events and stay subscribed.

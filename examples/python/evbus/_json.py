@@ -1,0 +1,80 @@
+"""Python's values as JSON."""
+
+from __future__ import annotations
+
+import dataclasses
+from datetime import date, time
+from decimal import Decimal
+from enum import Enum
+from json import JSONDecoder, JSONEncoder
+from typing import Any
+from uuid import UUID
+
+from ._arguments import refusal
+
+NATIVE = (str, int, float, dict, list, tuple, type(None))
+ACCEPTED = "JSON's types, dataclasses, pydantic 2 models, dates, times, UUIDs, Decimals and Enums"
+
+
+def simplified(value: Any) -> Any:
+    """What stands for the value in JSON, or else the value itself. Its members are not converted."""
+    if isinstance(value, NATIVE):
+        return value
+    if isinstance(value, Enum):
+        return simplified(value.value)
+    if isinstance(value, (date, time)):
+        return value.isoformat()
+    if isinstance(value, (UUID, Decimal)):
+        return str(value)
+    if hasattr(type(value), "model_dump"):  # pydantic; its attributes would reveal secrets and excluded fields
+        return value.model_dump(mode="json", by_alias=True)
+    if dataclasses.is_dataclass(type(value)):
+        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    return value
+
+
+def _substitute(value: object) -> object:
+    simple = simplified(value)
+    if simple is value:
+        raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+    return simple
+
+
+def _with_simple_keys(value: object) -> object:
+    value = simplified(value)
+    if isinstance(value, dict):
+        return {simplified(key): _with_simple_keys(member) for key, member in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [_with_simple_keys(member) for member in value]
+    return value
+
+
+_encode = JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_substitute).encode
+from_json = JSONDecoder().decode
+
+
+def to_json(parameter: str, value: object) -> str:
+    try:
+        return _encode(value)
+    except (TypeError, ValueError) as problem:
+        failure, message = type(problem), str(problem)
+        if failure not in (TypeError, ValueError):  # a model's own
+            raise
+
+    if failure is TypeError:  # the encoder asks for no substitute of a key
+        try:
+            return _encode(_with_simple_keys(value))
+        except TypeError as problem:
+            message = f"{problem}; use {ACCEPTED}"
+        except RecursionError:
+            pass  # it also contains itself
+    raise failure(f"{parameter}: {message}")
+
+
+def as_json_text(parameter: str, value: Any) -> bytes:
+    if isinstance(value, str):
+        return value.encode()
+    try:
+        return bytes(memoryview(value))
+    except TypeError:
+        raise refusal(parameter, value, "JSON text, as a string or bytes") from None

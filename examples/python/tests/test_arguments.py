@@ -1,0 +1,282 @@
+"""Each argument works as a Python programmer expects, or an error or a warning names it."""
+
+import dataclasses
+import logging
+import math
+import unittest
+from collections import UserString
+from contextlib import nullcontext
+from datetime import date, datetime, time, timedelta, timezone
+from decimal import Decimal
+from enum import Enum
+from logging.handlers import BufferingHandler
+from pathlib import Path
+from typing import Any, Callable
+from uuid import UUID
+
+import evbus
+from evbus import _arguments
+from evbus.testing import Store
+from support import WithRedis, until
+
+Call = Callable[[Any], object]
+Event: Any = evbus.Event  # the tests pass what the annotations forbid
+
+ID = UUID(int=7)
+NOON = datetime(2030, 1, 2, 12, tzinfo=timezone.utc)
+
+
+class Plain(Enum):
+    PAID = "order.paid"
+    LOCAL = "local"
+    REJECT = "reject"
+    TWO = 2
+
+
+class Names(str, Enum):
+    PAID = "order.paid"
+
+
+class Spelled(Enum):
+    CREW = 1
+
+    def __str__(self) -> str:
+        return self.name.lower()
+
+
+@dataclasses.dataclass
+class Line:
+    total: object
+
+
+class Model:
+    """What the package may use of a pydantic model."""
+
+    def model_dump(self, **arguments: object) -> object:
+        return arguments
+
+
+class Secret:
+    def get_secret_value(self) -> str:
+        return "canary"
+
+    def __str__(self) -> str:
+        return "***"
+
+
+def open_with(**settings: Any) -> None:
+    evbus.Bus(bus_mode="local-only", **settings).close(30)
+
+
+class Arguments(WithRedis):
+    def setUp(self) -> None:
+        self.here: Any = self.open(log_level="none", close_timeout="30s", redis_ping_timeout="30s")
+        self.here.wait(30)
+
+        self.log = BufferingHandler(1000)
+        self.log.addFilter(lambda record: record.module == "_arguments")
+        logging.getLogger("evbus").addHandler(self.log)
+        self.addCleanup(logging.getLogger("evbus").removeHandler, self.log)
+        self.take_warnings()
+
+    def tearDown(self) -> None:
+        self.assertEqual(self.take_warnings(), [])
+
+    def take_warnings(self) -> list[str]:
+        lines = [record.getMessage() for record in self.log.buffer]
+        self.log.flush()
+        _arguments._warned.clear()
+        return lines
+
+    def test_usual_values_are_data_attributes_and_replies(self) -> None:
+        table: list[tuple[object, object]] = [
+            (ID, str(ID)),
+            (NOON, "2030-01-02T12:00:00+00:00"),
+            (date(2030, 1, 2), "2030-01-02"),
+            (time(3, 4), "03:04:00"),
+            (Plain.TWO, 2),
+            (Names.PAID, "order.paid"),
+            (Line([Line(Decimal("19.90"))]), {"total": [{"total": "19.90"}]}),
+            ([Model()], [{"mode": "json", "by_alias": True}]),
+            ([Line({ID: {Plain.PAID: 1, 2: None}})], [{"total": {str(ID): {"order.paid": 1, "2": None}}}]),
+        ]
+        self.here.subscribe("row", lambda request: request.reply(table[request.data][0]))
+        for row, (value, expected) in enumerate(table):
+            with self.subTest(expected):
+                event = Event("a", value, attrs={"name": value})
+                self.assertEqual((event.data, event.typed_attrs), (expected, {"name": expected}))
+                self.assertEqual(event.attrs, Event("a", attrs={"name": expected}).attrs)
+                self.assertEqual(self.here.request("row", row, 30).result().data, expected)
+
+    def test_durations(self) -> None:
+        for value in (90, Decimal(90), "90", "90s", "90000ms", timedelta(seconds=90)):
+            self.assertEqual(Event("a", ttl=value).ttl, 90)
+        self.assertEqual(Event("a", ttl=0.0001).ttl, 0.001)
+        self.assertEqual(Event.from_json(Event("a", ttl=math.inf).to_json()).ttl, 1e15)
+
+    def test_timeouts(self) -> None:
+        bus = self.here
+        responder, events = bus.subscribe("ping", lambda request: request.reply()), bus.events("a")
+        calls: list[Call] = [
+            bus.wait,
+            bus.flush,
+            responder.wait,
+            lambda timeout: (bus.publish("a"), events.get(timeout)),
+            lambda timeout: bus.request("ping", timeout=timeout).result(),
+            lambda timeout: bus.claim("key", timedelta(minutes=1), timeout),
+            lambda timeout: evbus.Bus("").close(timeout),
+        ]
+        for number, call in enumerate(calls):
+            with self.subTest(number):
+                for timeout in (None, "30", "30s", timedelta(minutes=1), timedelta.max, 2**32, 10**400, math.inf):
+                    call(timeout)
+                self.assertRaisesRegex(TypeError, "^timeout must be seconds.*, not datetime$", call, NOON)
+
+        bus.subscribe("silent", lambda request: None)
+        self.assertRaises(evbus.Timeout, bus.request("silent", timeout=60).result, timedelta(milliseconds=1))
+        self.assertIsInstance(bus.request("silent", timeout="50ms").exception(math.inf), evbus.Timeout)
+
+    def test_a_timeout_beyond_its_range_means_the_maximum(self) -> None:
+        self.here.events("a", group="crew", timeout=timedelta.max)
+        for name in ("close_timeout", "request_timeout", "redis_connect_timeout", "redis_ping_timeout"):
+            open_with(**{name: timedelta.max})
+
+    def test_a_long_redelivery_is_cut_to_the_maximum(self) -> None:
+        for method in ("nack", "postpone"):
+            with self.subTest(method), self.here.events(method, group="crew") as jobs:
+                jobs.wait(30)
+                self.here.publish(method)
+                getattr(jobs.get(30), method)(timedelta(days=50))
+                self.assertIn("24.8 days", *self.take_warnings())
+
+                wait_ms = until(lambda: self.here.jobs(method).result(30)["jobs"][0]["next_in_ms"], 30)
+                self.assertEqual(timedelta(milliseconds=wait_ms).days, 24)
+
+    def test_queries_take_enums_and_dates(self) -> None:
+        bus = self.here
+        bus.subscribe(Plain.PAID, print, group=Spelled.CREW).wait(30)
+        self.assertTrue(bus.group(Plain.PAID, "crew").pause().result(30))
+        bus.publish(Plain.PAID, delay="1h")
+        bus.publish(Plain.LOCAL)
+        bus.flush(30)
+
+        for type in (Plain.PAID, Names.PAID, UserString("order.paid")):
+            self.assertEqual(len(bus.history(type, waiting=True).result(30)), 1)
+            self.assertEqual(len(bus.jobs(type, state="scheduled").result(30)["jobs"]), 1)
+            self.assertEqual(len(bus.groups(type).result(30)), 1)
+        for since, count in ((date(2000, 1, 1), 1), (date(2999, 1, 1), 0), (datetime.min, 1)):
+            self.assertEqual(len(bus.history("local", since=since, until=datetime.max).result(30)), count)
+
+    def test_neighbouring_values_work_without_a_warning(self) -> None:
+        self.here.subscribe("a", print, scope=Plain.LOCAL, concurrency=Plain.TWO, size="10", poll=False, echo=True)
+        open_with(outbox_full=Plain.REJECT, bus_name=Path("shop"), key_prefix=ID, redis_password=7, log_stderr=False)
+        self.assertEqual(Event("a", time=date(2030, 1, 2)).time, datetime(2030, 1, 2).astimezone())
+
+        self.here.subscribe("price", lambda request: request.refuse(ValueError("no tea")))
+        self.assertIn("no tea", str(self.here.request("price", timeout=30).exception()))
+
+        read, changed = Event("b", [1], attrs={"n": 1}), Event("b", [1])
+        self.assertEqual((read.data, read.attrs), ([1], {"n": "1"}))
+        read.set_attr("m", 2)
+        self.here.publish(read)
+        changed.data.append(2)
+
+    def test_an_error_names_the_parameter(self) -> None:
+        bus, event = self.here, Event("a")
+        keywords = "data json attrs id version source correlation cause ttl delay due time".split()
+        table: list[tuple[str, Call]] = [
+            ("type", Event),
+            ("envelope", Event.from_json),
+            ("delay", event.nack),
+            ("delay", event.postpone),
+            ("reason", event.reject),
+            ("message", event.refuse),
+            ("data", event.reply),
+            ("attrs", lambda value: event.set_attr("a", value)),
+            ("event", bus.publish),
+            ("flags", lambda value: bus.publish("a", 1, value)),
+            ("pattern", lambda value: bus.subscribe(value, print)),
+            ("pattern", bus.events),
+            ("pattern", bus.groups),
+            ("id", lambda value: bus.cancel("a", value)),
+            ("letter", bus.retry_dead),
+            ("letter", bus.drop_dead),
+            ("ref", bus.run_job),
+            ("ref", bus.remove_job),
+            ("name", bus.delete_durable),
+            ("name", lambda value: bus.group("a", value).pause()),
+            ("events", bus.group("a", "crew").limit),
+            ("wait", bus.services),
+            ("key", bus.claim),
+            ("key", bus.release),
+            ("ttl", lambda value: bus.claim_async("a", value)),
+            ("config_file", lambda value: open_with(config_file=value)),
+            ("env_prefix", lambda value: open_with(env_prefix=value)),
+            ("url", Store),
+        ]
+        for name, call in table:
+            self.assertRaisesRegex(TypeError, rf"^{name}\b.* set\b", call, {1})
+        for name in keywords:
+            self.assertRaisesRegex(TypeError, rf"^{name}\b.* set\b", Event, "a", **{name: {1}})
+        self.assertRaisesRegex(ValueError, "^delay .*NaN", Event, "a", delay=math.nan)
+
+    def test_a_misread_value_causes_one_warning(self) -> None:
+        bus = self.here
+
+        def publish_after(change: Call) -> None:
+            event = Event("a", [1])
+            change(event)
+            bus.publish(event)
+            self.assertEqual((event.raw, event.attrs), (b"[1]", {}))
+
+        traced = self.open(trace_publish=lambda event: nullcontext(event.attrs.update(trace="canary")))
+        table: list[tuple[str, Callable[[], object]]] = [
+            ("group (False)", lambda: bus.events("b", group=False)),
+            ("group (Names.PAID)", lambda: bus.events("b", group=Names.PAID)),
+            ("claim (timedelta)", lambda: bus.events("b", claim=timedelta(minutes=5))),
+            ("id (bytes)", lambda: bus.jobs(id=b"canary")),
+            ("type (int)", lambda: bus.history(5)),
+            ("correlation (list)", lambda: bus.history(correlation=["canary"])),
+            ("redis_password (bytes)", lambda: open_with(redis_password=b"canary")),
+            ("redis_password (Secret)", lambda: open_with(redis_password=Secret())),
+            ("bus_name (Plain.PAID)", lambda: open_with(bus_name=Plain.PAID)),
+            ("key_prefix (False)", lambda: open_with(key_prefix=False)),
+            ("redis_url (str)", lambda: open_with(url="", redis_url="canary")),
+            ("password_source (str)", lambda: open_with(password_source="canary")),
+            ("keep_thread_locals (str)", lambda: open_with(keep_thread_locals="false")),
+            ("handler (None)", lambda: bus.subscribe("b", None)),
+            ("pattern (function)", lambda: bus.on(publish_after)),
+            ("options (dict)", lambda: bus.on("b", options={"group": "canary"})),
+            ("ack (str)", lambda: bus.subscribe("b", print, ack="explicit")),
+            ("ack (False)", lambda: bus.events("b", concurrency=2, ack=False)),
+            ("batch (int)", lambda: bus.subscribe("b", print, batch=10)),
+            ("timeout (float)", lambda: bus.flush(math.nan)),
+            ("ttl (True)", lambda: Event("a", ttl=True)),
+            ("flags (True)", lambda: bus.publish("a", 1, True)),
+            ("events (True)", lambda: bus.group("b", "no").limit(True)),
+            ("time (datetime)", lambda: Event("a", time=NOON, delay=1)),
+            ("data (str)", lambda: Event("a", "canary", json="1")),
+            ("data (str)", lambda: bus.publish(Event("a"), "canary")),
+            ("Event.data (list)", lambda: publish_after(lambda event: event.data.append("canary"))),
+            ("Event.data (object)", lambda: publish_after(lambda event: setattr(event, "data", object()))),
+            ("Event.delay (int)", lambda: publish_after(lambda event: setattr(event, "delay", 5))),
+            ("Event.attrs (dict)", lambda: publish_after(lambda event: (event.attrs.update(a="1"), event.attrs))),
+            ("Event.attrs (dict)", lambda: traced.publish("a")),
+        ]
+        for start, call in table:
+            with self.subTest(start):
+                call()
+                call()
+                (line,) = self.take_warnings()
+                self.assertTrue(line.startswith(start), line)
+                self.assertNotIn("canary", line)
+
+    def test_a_misread_name_stays(self) -> None:
+        for group in (False, Names.PAID):
+            self.here.subscribe("a", print, group=group).wait(30)
+        self.assertCountEqual([row["group"] for row in self.here.groups().result(30)], ["no", "Names.PAID"])
+        self.assertEqual(len(self.take_warnings()), 2)
+
+
+if __name__ == "__main__":
+    unittest.main()
