@@ -6,6 +6,7 @@
 #include "fleet.h"
 #include "fleet_metrics.h"
 #include "jobs.h"
+#include "parameters.h"
 #include "routes.h"
 #include "sse.h"
 #include "trace.h"
@@ -87,7 +88,14 @@ void request_refuse_error(struct request *request, int error, const char *messag
     for (size_t i = 0; i < sizeof statuses / sizeof statuses[0]; i++)
         if (statuses[i].error == error)
             status = statuses[i].status;
-    request_refuse(request, status, "%s", message);
+
+    /* In a URL, this advice of the library would lead to a repeated parameter. */
+    const char *advice = strstr(message, "give each pattern separately");
+    if (advice)
+        request_refuse(request, status, "%.*s" SEVERAL_TYPES_ADVICE, (int)(advice - message),
+                       message);
+    else
+        request_refuse(request, status, "%s", message);
 }
 
 void request_wait_until(struct request *request, struct job *job, int ms,
@@ -479,6 +487,8 @@ static int on_request(struct gateway *gateway, struct lws *wsi, const char *path
     request->is_body_pending = body_size(wsi) != 0;
     request->ends = has_endless_body(request);
     admit(request, path);
+    if (request->route && request->route->scope != SCOPE_NONE)
+        parameters_warn(wsi, request->route->path);
     if (request->method == LWSHUMETH_POST || body_size(wsi) != 0) {
         if (!expect_body(request) || request->body_room > 0)
             return invite_body(request);
@@ -540,6 +550,7 @@ static int on_websocket(struct gateway *gateway, struct lws *wsi)
         client = websocket_open(gateway, wsi, &request->pass.access);
     }
     if (client) {
+        parameters_warn(wsi, path);
         connection_set_session(wsi, &client->session);
         connection_set_phase(wsi, PHASE_READING);
     } else if (request->status != 0) {
