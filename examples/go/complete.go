@@ -151,11 +151,13 @@ func (e *Event) Ack() error {
 // group.retry.delay) if that is negative, and a Claim tries again. Durable and Leader subscriptions move on.
 // An event of a Group that is forgotten without Ack and Nack has failed, too, when the garbage collector finds it.
 func (e *Event) Nack(delay time.Duration) error {
+	warnOfLongDelay("Nack", delay)
 	return e.complete(func(h *handle) C.int { return C.evbus_event_nack(h.raw, shortMillis(delay)) })
 }
 
 // Fail is Nack with a reason for the dead letter.
 func (e *Event) Fail(delay time.Duration, reason string) error {
+	warnOfLongDelay("Fail", delay)
 	return e.complete(func(h *handle) C.int {
 		return C.evbus_event_fail(h.raw, shortMillis(delay), text(printable(reason)))
 	})
@@ -177,6 +179,7 @@ func (e *Event) Return() error {
 // Postpone redelivers a Group's job after the delay. It has not failed, and costs no attempt. For other events, and
 // for a negative delay, the error is ErrInvalid and the event is not completed.
 func (e *Event) Postpone(delay time.Duration) error {
+	warnOfLongDelay("Postpone", delay)
 	return e.complete(func(h *handle) C.int { return C.evbus_event_postpone(h.raw, shortMillis(delay)) })
 }
 

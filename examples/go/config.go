@@ -26,7 +26,7 @@ import (
 
 // Config describes a bus. Settings take precedence over the environment, and the environment over File.
 type Config struct {
-	Settings  map[string]string // see "man 5 evbus_config"
+	Settings  map[string]string // see "man 5 evbus_config"; a duration has one unit: "90s", not "1m30s"
 	Env       bool              // read variables such as EVBUS_REDIS_URL
 	EnvPrefix string            // also read variables with this prefix, such as "SHOP_"; implies Env
 	File      string            // a file with lines "key = value"

@@ -22,7 +22,7 @@ type Event struct {
 	Time        time.Time
 	TTL         time.Duration // longest wait for Redis
 	Delay       time.Duration // of an event to be published: Redis keeps it so long before
-	Due         time.Time     // the same as a point in time
+	Due         time.Time     // the same as a point in time; it overrides Delay
 
 	// of events that have come
 	Node     string // the bus that published it; empty for other software
@@ -60,7 +60,7 @@ func newEvent(eventType string, data any) (*Event, error) {
 	case json.RawMessage:
 		event.Data = data
 	default:
-		event.Data, err = json.Marshal(data)
+		event.Data, err = marshal("data", data)
 	}
 	return event, err
 }
@@ -70,7 +70,7 @@ func (e *Event) Decode(v any) error { return json.Unmarshal(e.Data, v) }
 
 // SetAttr sets an attribute to a string, or to any other value that can be encoded as JSON.
 func (e *Event) SetAttr(name string, value any) error {
-	encoded, err := json.Marshal(value)
+	encoded, err := marshal("an attribute", value)
 	if err != nil {
 		return err
 	}
@@ -144,6 +144,7 @@ func (e *Event) toC() (*C.evbus_event, error) {
 	if err := check(e.Type, e.ID, e.Source, e.Version, e.Correlation); err != nil {
 		return nil, err
 	}
+	e.warnOfIgnoredFields()
 	var raw *C.evbus_event
 	err := made(func() bool { raw = C.evbus_event_new(text(e.Type)); return raw != nil })
 	if err == nil {

@@ -29,7 +29,7 @@ func RetryForever() Option { return Set("retries", "forever") }
 
 // Timeout fails an event of a Group that is not completed in time. The handler's context has this deadline until
 // the event is completed, as by Event.Ack, and ends when the handler returns.
-func Timeout(d time.Duration) Option { return Set("timeout", durationOption(d)) }
+func Timeout(d time.Duration) Option { return Set("timeout", durationOption(atMost(d, longestWait))) }
 
 // Durable continues where the last subscription with this name has stopped. With several Workers, that
 // is the oldest event that was not completed, so later ones may be repeated.
@@ -63,6 +63,9 @@ func newOptions(opts []Option) (options, error) {
 		if option != nil {
 			option(&o)
 		}
+	}
+	if o.has("ack") && o["ack"] != "explicit" {
+		warnOnce("the option ack is ignored; remove it: a handler's result or Event.Ack completes an event")
 	}
 	o["ack"] = "explicit"
 	if o.number("concurrency") < 1 {
@@ -123,6 +126,11 @@ func (o options) forHandler() {
 
 // forChannel adds the defaults of a subscription with a channel.
 func (o options) forChannel(queueSize string) {
+	if !o.isSequential() && (!o.needAck() || o.has("group")) {
+		warnOnce("Workers is ignored for a plain channel and for that of a Group; " +
+			"use Handle, or receive in several goroutines")
+	}
+
 	switch {
 	case !o.needAck():
 		o["concurrency"] = "1"

@@ -25,7 +25,7 @@ const (
 // Publish publishes an event. It waits only with the setting publish.wait, for room.
 // Data is encoded as JSON, except for nil (no data), []byte
 // (binary data) and json.RawMessage (JSON already). While Redis is unreachable, the event is buffered and
-// sent later: see Flush.
+// sent later: see Flush. JSON omits unexported fields, so convert an error or a bytes.Buffer to a string.
 func (b *Bus) Publish(eventType string, data any) error {
 	event, err := newEvent(eventType, data)
 	if err != nil {
@@ -175,6 +175,7 @@ func (b *Bus) Flush(ctx context.Context) error {
 }
 
 // Request publishes an event and waits for a reply, until ctx ends or for the setting request.timeout.
+// A deadline counts as at most one day away.
 // Its errors are ErrNoResponder, ErrRemote with the responder's message, ErrTimeout and others.
 func (b *Bus) Request(ctx context.Context, eventType string, data any) (*Event, error) {
 	event, err := newEvent(eventType, data)
@@ -194,7 +195,7 @@ func (b *Bus) RequestEvent(ctx context.Context, event *Event) (*Event, error) {
 			if left <= 0 { // the context's timer has not fired yet
 				return errDeadline
 			}
-			options = text("timeout=" + durationOption(left))
+			options = text("timeout=" + durationOption(atMost(left, longestRequest)))
 		}
 		reply, err = b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
 			return C.evbus_queue_request(queue, raw, options, tag)
