@@ -13,7 +13,8 @@ import (
 
 // Subscribe returns a channel of the events whose type matches the pattern: "task.created", "task.*" (one
 // more word), "task.>" (one or more), ">" (all). The channel is closed when ctx ends, at the subscription's
-// limit, or when the bus is closed and the backlog has been received.
+// limit, or when the bus is closed and the backlog has been received. If you stop receiving before that, cancel ctx,
+// or goroutines keep offering the backlog.
 //
 // With Group, Durable, Leader, Claim or Poll, complete each event with Event.Ack or Event.Nack; that still
 // works after ctx has ended, and Close waits for it. The next event comes when fewer than Workers are
@@ -137,6 +138,7 @@ func (s *Subscription) forward() {
 		case <-s.bus.closing:
 		}
 	}
+	s.release() // the program may never receive the rest
 	<-sent
 	close(s.events)
 }

@@ -16,12 +16,13 @@ const (
 )
 
 // Close shuts the bus down gracefully. It waits for handlers, which can still publish and reply, and until
-// Redis has acknowledged what was published. The error reports what was lost. A handler must not call Close,
-// which waits for it.
+// Redis has acknowledged what was published. A handler must not call Close, which waits for it. Close does not
+// wait for the reader of a plain channel, which can still receive its backlog but can no longer publish; use Handle.
 //
 // Close gives up after five seconds in which no handler has finished and Redis has acknowledged nothing, or
 // ten while a handler runs whose event cannot be redelivered. It waits at most 15 seconds in all, and one
-// more to clean up. When it gives up, it cancels the context of the handlers that still run.
+// more to clean up. When it gives up, it cancels the context of the handlers that still run, and its error
+// says what it was waiting for.
 func (b *Bus) Close() error {
 	return b.close(func() error {
 		start := time.Now()

@@ -28,7 +28,8 @@ import (
 //
 // The handler's context ends with ctx, at the Timeout of a job that is not completed, when a Leader loses its lease
 // or gets a new fencing token, and when the time limit of Close or CloseWithin expires. Until then, closing lets the
-// handler finish.
+// handler finish. The context outlives the subscription, for the goroutines that the handler has started. If its Done
+// method was called, it therefore stays in memory until ctx ends: give a short-lived subscription its own ctx.
 func (b *Bus) Handle(ctx context.Context, pattern string, handler func(context.Context, *Event) error,
 	opts ...Option) error {
 	_, err := b.Consume(ctx, pattern, handler, opts...)
@@ -52,13 +53,13 @@ func (b *Bus) Consume(ctx context.Context, pattern string, handler func(context.
 		hasInputs:  o.has("group", "claim", "durable", "leader"),
 		isObserver: strings.ContainsAny(pattern, "*>") || strings.HasPrefix(pattern, "glob:"),
 	}
-	c.work, c.abandon = context.WithCancel(ctx)
+	c.work = newWorkContext(ctx)
 	run := c.runConcurrently
 	if o.isSequential() {
 		run = c.runInOrder
 	}
 	if err := c.start(pattern, run); err != nil {
-		c.abandon()
+		c.work.cancel()
 		return nil, err
 	}
 	go c.abandonWithBus()
@@ -75,17 +76,16 @@ type consumer struct {
 	isPlain       bool
 	isObserver    bool // it has a pattern, so its failures refuse no requests
 
-	// The context of handlers. It outlives the subscription, because goroutines that they start may use it.
-	work    context.Context
-	abandon context.CancelFunc
-	term    term
+	work *workContext
+	term term
 }
 
 func (c *consumer) abandonWithBus() {
 	select {
 	case <-c.bus.abandoned:
-		c.abandon()
+		c.work.cancel()
 	case <-c.done:
+		c.work.detach()
 	}
 }
 
@@ -189,13 +189,13 @@ func (c *consumer) call(event *Event) {
 	if c.bus.inherits {
 		in.ids = event.causeIDs()
 	}
-	ctx, err := c.work, errGoexit
+	tenure, err := c.work, errGoexit
 	if c.isLeader {
-		ctx = c.termOf(event.FencingToken())
+		tenure = c.termOf(event.FencingToken())
 	}
-	tenure := ctx
+	var ctx context.Context = tenure
 	if c.timeout > 0 {
-		timeout := newTimeoutContext(ctx, c.timeout)
+		timeout := newTimeoutContext(tenure.inner, c.timeout) // it ends before tenure is detached
 		defer timeout.end()
 		ctx, event.handle.timeout = timeout, timeout
 	}

@@ -4,7 +4,6 @@ package evbus
 import "C"
 
 import (
-	"context"
 	"strings"
 	"sync"
 	"time"
@@ -17,12 +16,11 @@ const leaderCheck = 100 * time.Millisecond
 type term struct {
 	mu    sync.Mutex
 	token int64
-	ctx   context.Context
-	end   context.CancelFunc
+	ctx   *workContext
 }
 
-// termOf returns a context that ends with c.work, or when the subscription no longer leads with this token.
-func (c *consumer) termOf(token int64) context.Context {
+// termOf returns a context that ends like c.work, or when the subscription no longer leads with this token.
+func (c *consumer) termOf(token int64) *workContext {
 	if strings.EqualFold(c.options["away"], "last") && c.hasLost(token) { // delivered without a lease
 		return c.work
 	}
@@ -31,23 +29,27 @@ func (c *consumer) termOf(token int64) context.Context {
 	defer t.mu.Unlock()
 	if t.ctx == nil || t.ctx.Err() != nil || t.token != token {
 		t.token = token
-		t.ctx, t.end = context.WithCancel(c.work)
-		go c.watchTerm(token, t.end)
+		t.ctx = newWorkContext(c.ctx)
+		go c.watchTerm(token, t.ctx)
 	}
 	return t.ctx
 }
 
-func (c *consumer) watchTerm(token int64, end context.CancelFunc) {
+func (c *consumer) watchTerm(token int64, ctx *workContext) {
 	ticker := time.NewTicker(leaderCheck)
 	defer ticker.Stop()
 	for {
 		select {
+		case <-c.bus.abandoned:
+			ctx.cancel()
+			return
 		case <-c.done:
+			ctx.detach()
 			return
 		case <-ticker.C:
 		}
 		if c.hasLost(token) {
-			end()
+			ctx.cancel()
 			return
 		}
 	}

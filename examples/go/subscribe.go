@@ -17,7 +17,7 @@ type Subscription struct {
 	ctx     context.Context
 	options options
 	isGroup bool
-	queue   *queue // used by one goroutine
+	queue   *queue // used by one goroutine; nil once it is released
 	events  chan *Event
 	done    chan struct{}
 
@@ -143,11 +143,20 @@ func (s *Subscription) stop() {
 	}
 }
 
-func (s *Subscription) end() {
+// release frees the library's subscription and its descriptors.
+func (s *Subscription) release() {
+	if s.queue == nil {
+		return
+	}
 	s.stop()
 	s.queue.giveBack(0) // none, unless a handler has ended the goroutine
 	s.queue.finish()
 	s.queue.free()
+	s.queue = nil
+}
+
+func (s *Subscription) end() {
+	s.release()
 	close(s.done)
 	if s.events == nil {
 		s.bus.handlers.Done()
