@@ -1,7 +1,7 @@
 --- An event bus for this process and, through Redis, for others: libevbus for LuaJIT.
 -- Functions return nil, a sentence and the name of an EVBUS_ code when they fail. Times are in seconds.
 -- An option, setting or attribute that is cjson.null counts as not given, and so does false as the name of a group,
--- durable subscription, leader or claim.
+-- durable subscription, leader or claim. An argument that is ignored or has no text of its own causes one warning.
 local bit = require("bit")
 local ffi = require("ffi")
 
@@ -201,12 +201,63 @@ local function is_null(value)
     return type(value) == "userdata" and ffi.cast("void *", value) == nil
 end
 
+-- Whether a bus was opened with log.stderr, and the warnings that were written.
+local is_logging, logged = false, {}
+
+-- A message names a parameter and a kind of value, never the value itself.
+local function warn_once(message)
+    if is_logging and not logged[message] then
+        logged[message] = true
+        io.stderr:write("evbus: ", message, "\n")
+    end
+end
+
+local function kind_of(value)
+    if is_null(value) then
+        return "null"
+    end
+    return type(value) == "boolean" and tostring(value) or type(value)
+end
+
+local function refuse_argument(name, expected, value)
+    error(("%s must be %s, got %s"):format(name, expected, kind_of(value)), 0)
+end
+
+local function has_metamethod(value, name)
+    local metatable = debug.getmetatable(value)
+    return metatable ~= nil and rawget(metatable, name) ~= nil
+end
+
+local function has_own_text(value)
+    if type(value) == "cdata" then -- all share one metatable; a 64-bit integer gets a suffix
+        return not tostring(value):find("^cdata<") and not tostring(value):find("^%-?%d+U?LL$")
+    end
+    return type(value) == "string" or type(value) == "number" or has_metamethod(value, "__tostring")
+end
+
+local function warn_unless_text(value, name)
+    if not has_own_text(value) then
+        warn_once(("%s: got %s, which is converted with tostring(); pass a string"):format(name, kind_of(value)))
+    end
+end
+
+local function text_argument(value, name)
+    warn_unless_text(value, name)
+    return text(value)
+end
+
 local is_name = { group = true, durable = true, leader = true, claim = true }
 
 -- A copy of the options, settings or attributes without those that count as not given.
-local function given(values, false_is_absent)
+local function given(values, name, false_is_absent)
     local copy = {}
-    for key, value in pairs(not is_null(values) and values or {}) do
+    if not values or is_null(values) then
+        return copy
+    elseif type(values) ~= "table" and not pcall(pairs, values) then
+        refuse_argument(name, "a table", values)
+    end
+
+    for key, value in pairs(values) do
         if not is_null(value) and not (value == false and false_is_absent and false_is_absent[key]) then
             copy[key] = value
         end
@@ -214,8 +265,29 @@ local function given(values, false_is_absent)
     return copy
 end
 
-local function milliseconds(seconds, default)
-    return seconds and not is_null(seconds) and math.max(0, math.ceil(seconds * 1000)) or default
+-- The library's limits.
+local LONGEST_WAIT_MS, LONGEST_REQUEST_MS, LONGEST_TTL_MS = 2 ^ 31 - 1, 86400000, 2 ^ 53
+
+local function milliseconds(seconds, name, default)
+    if not seconds or is_null(seconds) then
+        return default
+    elseif not tonumber(seconds) and not has_metamethod(seconds, "__mul") then
+        refuse_argument(name, "a number of seconds", seconds)
+    end
+    return math.max(0, math.ceil(tonumber(seconds * 1000)))
+end
+
+local function at_most(number, limit)
+    return number > limit and limit or number
+end
+
+-- In milliseconds; -1 if it is not given.
+local function redelivery_delay(seconds, name)
+    local delay_ms = milliseconds(seconds, name, -1)
+    if delay_ms > LONGEST_WAIT_MS then
+        warn_once(name .. " is shortened to 24.8 days; for a longer one, publish an event with the option delay")
+    end
+    return at_most(delay_ms, LONGEST_WAIT_MS)
 end
 
 local function json()
@@ -263,11 +335,17 @@ local function encode(value)
     return (cjson.encode(marked):gsub('"' .. marker .. '([^"]*)"', "%1"))
 end
 
+-- The options that take any text besides the names. The library checks a boolean for the others.
+local takes_text = { type = true, id = true, correlation = true }
+
 -- "key='value'" for each pair whose key is one of `only`, or, with `but`, is none of them.
 local function options_of(pairs_given, only, but)
     local options = {}
-    for key, value in pairs(given(pairs_given)) do
+    for key, value in pairs(pairs_given) do
         if (only == nil or only[key]) and not (but and but[key]) then
+            if type(value) ~= "boolean" or is_name[key] or takes_text[key] then
+                warn_unless_text(value, "the option " .. text(key))
+            end
             options[#options + 1] = ("%s='%s'"):format(text(key), text(value):gsub("'", "''"))
         end
     end
@@ -299,10 +377,18 @@ local setters = {
     correlation = lib.evbus_event_set_correlation,
 }
 
+local is_unset_by_false = { ttl = true, delay = true, cause = true, timeout = true }
+local has_bytes = { string = true, userdata = true, cdata = true } -- such as a string.buffer
+
 local function set_data(raw, data, options)
     if data == nil then
         return 0
+    elseif (options.bytes or options.json and data) and not has_bytes[type(data)] then
+        refuse_argument("with the option json or bytes, the data", "a string", data)
     elseif options.bytes then
+        if options.json then
+            warn_once("the option json is ignored because bytes is set; set only one of them")
+        end
         return lib.evbus_event_set_bytes(raw, data, #data)
     end
     data = options.json and data or encode(data)
@@ -325,10 +411,27 @@ local function set_inputs(raw, input, cause)
     return result == 0 and cause and lib.evbus_event_set_input(raw, cause.raw) or result
 end
 
+local function set_attrs(raw, attrs)
+    local result = 0
+    for name, value in pairs(given(attrs, "attrs")) do
+        if type(value) ~= "boolean" then
+            warn_unless_text(value, "a value in attrs")
+        end
+        result = math.min(result, lib.evbus_event_set_attr(raw, text_argument(name, "a key in attrs"), text(value)))
+    end
+    return result
+end
+
 -- The event for C, and its flags. It is a follow-up of `input`, unless its cause is an unfinished input.
-local function new_event(event_type, data, options, input)
-    options = given(options)
-    local raw = lib.evbus_event_new(text(event_type))
+local function new_event(method, event_type, data, options, input)
+    options = given(options, "the options", is_unset_by_false)
+    if options.cause and (type(options.cause) ~= "table" or not options.cause.raw) then
+        return nil, "cause must be a received event, got " .. kind_of(options.cause), "EINVAL"
+    elseif options.timeout and method ~= "request" then
+        warn_once(method .. "() ignores the option timeout; only request() takes it")
+    end
+
+    local raw = lib.evbus_event_new(text_argument(event_type, "the event type"))
     if raw == nil then
         return failed()
     end
@@ -341,17 +444,17 @@ local function new_event(event_type, data, options, input)
         if result < 0 then
             return failed()
         elseif setters[key] then
-            result = setters[key](raw, text(value))
+            result = setters[key](raw, text_argument(value, key))
         elseif key == "ttl" then
-            result = lib.evbus_event_set_ttl(raw, milliseconds(value))
+            result = lib.evbus_event_set_ttl(raw, at_most(milliseconds(value, key), LONGEST_TTL_MS))
         elseif key == "delay" then
-            result = lib.evbus_event_set_delay(raw, milliseconds(value))
+            result = lib.evbus_event_set_delay(raw, milliseconds(value, key))
         elseif key == "cause" then
             sum = sum + (value.is_job and FOLLOW_UP or 0)
         elseif key == "attrs" then
-            for name, attr in pairs(given(value)) do
-                result = math.min(result, lib.evbus_event_set_attr(raw, text(name), text(attr)))
-            end
+            result = set_attrs(raw, value)
+        elseif flags[key] and value and method ~= "publish" then
+            warn_once(("%s() ignores the option %s; only publish() takes it"):format(method, key))
         elseif flags[key] then
             sum = sum + (value and flags[key] or 0)
         elseif key ~= "json" and key ~= "bytes" and key ~= "timeout" then
@@ -367,7 +470,7 @@ end
 
 -- A compiled pairs() loop can skip keys, and an event would silently lose options. This is a fault of LuaJIT 2.1, fixed
 -- by its commit dad04f17 ("Fix trace join to BC_JLOOP originating from BC_ITERN"), which Debian 12 lacks.
-for _, iterates in ipairs({ given, mark_numbers, options_of, new_event }) do
+for _, iterates in ipairs({ given, mark_numbers, options_of, set_attrs, new_event }) do
     jit.off(iterates)
 end
 
@@ -437,23 +540,26 @@ function Event:ack()
 end
 
 --- Tells the group that handling the event has failed: it comes again after the delay (nil: the usual one).
-function Event:nack(delay)
-    return succeeded(lib.evbus_event_nack(self.raw, milliseconds(delay, -1)))
+function Event:nack(delay, extra)
+    if type(extra) == "string" then
+        warn_once("nack() ignores a reason (string); raise an error in a handler, or use reject()")
+    end
+    return succeeded(lib.evbus_event_nack(self.raw, redelivery_delay(delay, "the delay of nack()")))
 end
 
 --- Redelivers a group's job after the delay. It has not failed, and this attempt does not count.
 function Event:postpone(delay)
-    return succeeded(lib.evbus_event_postpone(self.raw, math.min(milliseconds(delay, -1), 2 ^ 31 - 1)))
+    return succeeded(lib.evbus_event_postpone(self.raw, redelivery_delay(delay, "the delay of postpone()")))
 end
 
 --- Makes a group's event a dead letter without a retry.
 function Event:reject(reason)
-    return succeeded(lib.evbus_event_reject(self.raw, text(reason)))
+    return succeeded(lib.evbus_event_reject(self.raw, text_argument(reason, "the reason")))
 end
 
 --- Answers a request; the arguments are those of Bus:publish().
 function Event:reply(data, options)
-    local reply, message, code = new_event(self.type, data, options)
+    local reply, message, code = new_event("reply", self.type, data, options)
     if not reply then
         return nil, message, code
     end
@@ -462,7 +568,7 @@ end
 
 --- Answers a request with an error.
 function Event:refuse(message)
-    return succeeded(lib.evbus_reply_error(self.bus.raw, self.raw, text(message)))
+    return succeeded(lib.evbus_reply_error(self.bus.raw, self.raw, text_argument(message, "the message")))
 end
 
 -- ---- waiting ----
@@ -543,11 +649,15 @@ end
 -- Takes an event from source.queue, and blocks unless there is a `poll`. wait() calls that function; if it also returns
 -- an error, the queue may be gone.
 local function next_event(source, poll, wait, timeout)
-    local event, blocks_ms = ffi.new("evbus_event *[1]"), poll and 0 or milliseconds(timeout, math.huge)
+    local event, blocks_ms = ffi.new("evbus_event *[1]"), poll and 0 or milliseconds(timeout, "the timeout", math.huge)
     local n = take(math.min(blocks_ms, SLICE_MS), source.queue, event)
     if n == 0 and blocks_ms > SLICE_MS then
         n = wait_in_slices(blocks_ms - SLICE_MS, 0, take, source.queue, event)
     end
+    if not timeout or is_null(timeout) then
+        timeout = nil
+    end
+    timeout = tonumber(timeout) or timeout
     local in_time = poll and timeout ~= 0
     while n == 0 and in_time do
         local message, code
@@ -595,9 +705,28 @@ end
 
 -- ---- the bus ----
 
---- Opens a bus with the settings of evbus_config(5), or with those of the environment if there are none.
--- Warnings go to standard error unless log.stderr is "no".
-function evbus.open(settings)
+local is_yes = { yes = true, on = true, ["true"] = true, ["1"] = true }
+
+local function setting_takes_text(name)
+    local scratch = ffi.gc(lib.evbus_config_new(), lib.evbus_config_free)
+    return lib.evbus_config_set(scratch, name, "text") == 0
+end
+
+-- For settings that the library has accepted, so that their names hold no secret.
+local function warn_of_settings(settings)
+    for key, value in pairs(settings) do
+        if type(value) ~= "boolean" or setting_takes_text(text(key)) then
+            warn_unless_text(value, "the setting " .. text(key))
+        end
+    end
+end
+
+--- Opens a bus with a Redis URL or a table of the settings of evbus_config(5). Only without either does it read the
+-- environment. Warnings go to standard error unless log.stderr is "no".
+function evbus.open(settings, extra)
+    if type(settings) == "string" then
+        settings = { ["redis.url"] = settings }
+    end
     settings = not is_null(settings) and settings
     local config = ffi.gc(lib.evbus_config_new(), lib.evbus_config_free)
     if settings or not os.getenv("EVBUS_LOG_STDERR") then
@@ -606,12 +735,20 @@ function evbus.open(settings)
     if not settings and lib.evbus_config_load_env(config, nil) < 0 then
         return failed()
     end
-    for key, value in pairs(given(settings)) do
+    settings = given(settings, "the settings")
+    for key, value in pairs(settings) do
         local name = text(key, "the name of a setting")
         if lib.evbus_config_set(config, name, text(value, "the value of " .. name)) < 0 then
             return failed()
         end
     end
+
+    is_logging = is_logging or is_yes[ffi.string(lib.evbus_config_get(config, "log.stderr")):lower()]
+    warn_of_settings(settings)
+    if type(extra) == "table" then
+        warn_once("open() ignores a second argument (table); put all settings, including redis.url, into the first")
+    end
+
     local publish_wait_ms = setting_ms(config, "publish.wait")
     if publish_wait_ms > SLICE_MS then -- publish_when_room() waits for the rest
         lib.evbus_config_set(config, "publish.wait", SLICE_MS .. "ms")
@@ -626,10 +763,11 @@ end
 --- Waits until Redis has all that was published, and ends the bus. With evbus.poll, handlers in other coroutines finish
 -- their events meanwhile.
 function Bus:close(timeout)
+    local timeout_ms = at_most(milliseconds(timeout, "the timeout", 5000), LONGEST_WAIT_MS)
     local poll = self.has_handlers and coroutine.running() and evbus.poll
-    local closed, message, code = ask(self, poll, lib.evbus_queue_close_bus, milliseconds(timeout, 5000))
+    local closed, message, code = ask(self, poll, lib.evbus_queue_close_bus, timeout_ms)
     if code == "ECLOSED" then -- an earlier call has begun closing, so no queue can be opened
-        closed, message, code = succeeded(lib.evbus_close(self.raw, milliseconds(timeout, 5000)))
+        closed, message, code = succeeded(lib.evbus_close(self.raw, timeout_ms))
     end
     release(lib.evbus_free, self.raw)
     self.raw = nil
@@ -641,7 +779,7 @@ end
 
 --- Waits until the bus is connected and Redis has confirmed the subscriptions.
 function Bus:wait(timeout)
-    local timeout_ms = milliseconds(timeout, math.huge)
+    local timeout_ms = milliseconds(timeout, "the timeout", math.huge)
     local connected, message, code = succeeded(wait_in_slices(timeout_ms, ETIMEDOUT, function(slice_ms)
         return lib.evbus_wait_connected(self.raw, slice_ms)
     end))
@@ -656,7 +794,8 @@ end
 -- flags. Options take precedence over the correlation id and trace attributes of the cause.
 function Bus:publish(event_type, data, options)
     local caller = this_coroutine()
-    local event, sum, code = new_event(event_type, data, options, handled_inputs[caller] or taken_inputs[caller])
+    local input = handled_inputs[caller] or taken_inputs[caller]
+    local event, sum, code = new_event("publish", event_type, data, options, input)
     if not event then
         return nil, sum, code
     end
@@ -670,14 +809,18 @@ function Bus:publish(event_type, data, options)
 end
 
 --- Publishes a request and returns the reply. The options are those of publish(), and timeout.
-function Bus:request(event_type, data, options)
+function Bus:request(event_type, data, options, extra)
+    if type(extra) == "number" then
+        warn_once("request() ignores a fourth argument (number); use the option timeout")
+    end
     local caller = this_coroutine()
-    local event, message, code = new_event(event_type, data, options, handled_inputs[caller] or taken_inputs[caller])
+    local input = handled_inputs[caller] or taken_inputs[caller]
+    local event, message, code = new_event("request", event_type, data, options, input)
     if not event then
         return nil, message, code
     end
-    local timeout = given(options).timeout
-    local waits = timeout and ("timeout=%dms"):format(milliseconds(timeout)) or ""
+    local timeout_ms = milliseconds(given(options, "the options").timeout, "the timeout")
+    local waits = timeout_ms and ("timeout=%dms"):format(at_most(timeout_ms, LONGEST_REQUEST_MS)) or ""
     local events
     events, message, code = ask(self, evbus.poll, lib.evbus_queue_request, event, waits)
     if not events then
@@ -687,13 +830,17 @@ function Bus:request(event_type, data, options)
 end
 
 --- Finds past events, the newest first: { type = "task.*", since = "10m", limit = 50 }, see evbus_history(3).
-function Bus:history(query)
-    return ask(self, evbus.poll, lib.evbus_queue_history, options_of(query))
+function Bus:history(query, extra)
+    if type(extra) == "number" then
+        warn_once("history() ignores a second argument (number); it has no timeout, and limit belongs in the query")
+    end
+    return ask(self, evbus.poll, lib.evbus_queue_history, options_of(given(query, "the query")))
 end
 
 --- Takes back an event that was published with a delay. False: none waits under that id.
 function Bus:cancel(event_type, id)
-    local done, result, code = ask(self, evbus.poll, lib.evbus_queue_cancel, text(event_type), text(id))
+    event_type, id = text_argument(event_type, "the event type"), text_argument(id, "id")
+    local done, result, code = ask(self, evbus.poll, lib.evbus_queue_cancel, event_type, id)
     if not done then
         return nil, result, code
     end
@@ -701,7 +848,10 @@ function Bus:cancel(event_type, id)
 end
 
 --- Waits until Redis has all that was published, or tells what was dropped.
-function Bus:flush()
+function Bus:flush(extra)
+    if type(extra) == "number" then
+        warn_once("flush() ignores a timeout (number); the setting outbox.age limits its wait")
+    end
     local done, message, code = ask(self, evbus.poll, lib.evbus_queue_flush)
     if not done then
         return nil, message, code
@@ -711,7 +861,8 @@ end
 
 --- Takes a key that one bus holds at a time, for so many seconds. False: another one has it.
 function Bus:claim(key, ttl)
-    local done, result, code = ask(self, evbus.poll, lib.evbus_queue_claim, text(key), milliseconds(ttl, 0))
+    key = text_argument(key, "the key")
+    local done, result, code = ask(self, evbus.poll, lib.evbus_queue_claim, key, milliseconds(ttl, "ttl", 0))
     if not done then
         return nil, result, code
     end
@@ -720,7 +871,7 @@ end
 
 --- Frees a key that claim() has taken.
 function Bus:release(key)
-    return succeeded(lib.evbus_release(self.raw, text(key)))
+    return succeeded(lib.evbus_release(self.raw, text_argument(key, "the key")))
 end
 
 local function told(read)
@@ -744,9 +895,15 @@ local of_queue = { size = true, bytes = true, full = true }
 
 --- Subscribes to a pattern: "task.created", "task.*" (one more word), "task.>" (one or more), ">" (all). The options
 -- are those of evbus_queue(3): { group = "crew" }. With a handler, call run() instead of next() or events(); the
--- options can then include leader, claim and poll.
+-- options can then include leader, claim and poll. The handler may also come second.
 function Bus:subscribe(pattern, options, handler)
-    options = given(options, is_name)
+    if type(options) == "function" then
+        options, handler = handler, options
+    elseif handler and type(handler) ~= "function" and not has_metamethod(handler, "__call") then
+        warn_once(("the handler: got %s, so each event fails; pass a function"):format(kind_of(handler)))
+    end
+    pattern, options = text_argument(pattern, "the pattern"), given(options, "the options", is_name)
+
     local queue, message, code = new_queue(self, options_of(options, of_queue))
     if not queue then
         return nil, message, code
@@ -758,7 +915,7 @@ function Bus:subscribe(pattern, options, handler)
     elseif options.group then
         others = others .. " ack=call"
     end
-    local raw = lib.evbus_queue_subscribe(queue, text(pattern), others, 0)
+    local raw = lib.evbus_queue_subscribe(queue, pattern, others, 0)
     if raw == nil then
         return failed()
     end
@@ -766,7 +923,7 @@ function Bus:subscribe(pattern, options, handler)
     local remaining = not retries_in_place and tonumber(options.limit) or math.huge
     return setmetatable({
         bus = self, raw = raw, queue = queue, handler = handler, in_group = options.group, remaining = remaining,
-        is_observer = text(pattern):find("[*>]") or text(pattern):find("^glob:"), has_claim = options.claim,
+        is_observer = pattern:find("[*>]") or pattern:find("^glob:"), has_claim = options.claim,
         has_inputs = options.group or options.claim or options.durable or options.leader,
         retries_in_place = retries_in_place, leaving_fails = options.group or tonumber(options.retries) ~= 0,
         -- By coroutine, the event of its last next(). `unfinished` keeps it from being collected, unless it is a job.
@@ -877,12 +1034,15 @@ end
 
 --- A statistic of evbus_sub_stat(3), such as "dropped" or "leading"; -1 for an unknown name.
 function Subscription:stat(name)
-    return tonumber(lib.evbus_sub_stat(self.raw, text(name)))
+    return tonumber(lib.evbus_sub_stat(self.raw, text_argument(name, "the name of a statistic")))
 end
 
 --- Returns the next event, if one comes in time (nil: no limit). With group or retries, it needs event:ack().
 -- After close(), or the last event that the option limit allows, it fails with ECLOSED.
 function Subscription:next(timeout)
+    if self.handler then
+        warn_once("next() and events() ignore the handler (function); call run()")
+    end
     local caller, is_spent = this_coroutine(), self.remaining <= 0
     self.unfinished[caller], self.latest[caller] = nil, nil
     if self.ended then
@@ -974,7 +1134,7 @@ local function next_or_collect(subscription, timeout)
     end
     collectgarbage()
     leave_loops(subscription, has_died)
-    return subscription:next(milliseconds(timeout) and timeout - SLICE_MS / 1000)
+    return subscription:next(milliseconds(timeout, "the timeout") and timeout - SLICE_MS / 1000)
 end
 
 --- For loops that end when no event comes in time: for event in subscription:events(timeout) do ... end
@@ -983,7 +1143,8 @@ end
 -- that is a failed attempt. If its coroutine has ended or was collected, any other loop's next step does the same.
 function Subscription:events(timeout)
     leave_loops(self, was_left)
-    local may_collect = milliseconds(timeout, math.huge) > SLICE_MS and not (self.in_group and evbus.poll)
+    local timeout_ms = milliseconds(timeout, "the timeout", math.huge)
+    local may_collect = timeout_ms > SLICE_MS and not (self.in_group and evbus.poll)
     local loop = { owner = setmetatable({}, { __mode = "v" }) }
     function loop.iterator()
         if self.loops[loop] then
