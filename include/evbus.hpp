@@ -74,6 +74,7 @@ private:
     static std::string_view view(const char *string);
     static std::optional<std::string_view> maybe(const char *string);
     static int in_ms(milliseconds timeout);
+    static int delay_in_ms(milliseconds delay);
 };
 
 class evbus::error : public std::runtime_error
@@ -161,6 +162,16 @@ inline std::optional<std::string_view> evbus::maybe(const char *string)
 inline int evbus::in_ms(milliseconds timeout)
 {
     return static_cast<int>(std::clamp<milliseconds::rep>(timeout.count(), -1, INT_MAX));
+}
+
+inline int evbus::delay_in_ms(milliseconds delay)
+{
+    static std::atomic_bool has_warned{false};
+    if (delay.count() > INT_MAX && !has_warned.exchange(true))
+        (void)std::fputs("evbus: the delay of nack() or postpone() is shortened to 24.8 days; for "
+                         "a longer one, publish an event with set_delay()\n",
+                         stderr);
+    return in_ms(delay);
 }
 
 inline std::string evbus::quote(const text &value)
@@ -259,6 +270,11 @@ public:
     {
         return set(evbus_event_set_time_us(raw_, time.time_since_epoch().count()));
     }
+    template <class Duration>
+    event &set_time(std::chrono::time_point<std::chrono::system_clock, Duration> time)
+    {
+        return set_time(std::chrono::floor<time_point::duration>(time));
+    }
 
     /* Views are valid as long as the event. */
     std::string_view type() const { return view(evbus_event_type(raw_)); }
@@ -308,10 +324,13 @@ public:
     void ack() const { checked(evbus_event_ack(raw_)); }
     void nack(milliseconds delay = milliseconds(-1)) const
     {
-        checked(evbus_event_nack(raw_, in_ms(delay)));
+        checked(evbus_event_nack(raw_, delay_in_ms(delay)));
     }
     /* Redelivers it after the delay. It has not failed, and this attempt does not count. */
-    void postpone(milliseconds delay) const { checked(evbus_event_postpone(raw_, in_ms(delay))); }
+    void postpone(milliseconds delay) const
+    {
+        checked(evbus_event_postpone(raw_, delay_in_ms(delay)));
+    }
     /* Makes it a dead letter without a retry. */
     void reject(const text &reason) const { checked(evbus_event_reject(raw_, reason)); }
 

@@ -11,6 +11,7 @@
 #include <spawn.h>
 #include <sys/wait.h>
 #include <thread>
+#include <unistd.h>
 #include <vector>
 
 using namespace std::chrono_literals;
@@ -511,4 +512,32 @@ TEST_CASE("no error shows a password")
                 const std::string message = error_of(open).what();
                 CHECK_MESSAGE(message.find("canary") == message.npos, message);
             }
+}
+
+TEST_CASE("an event takes the system clock's time")
+{
+    const auto now = std::chrono::system_clock::now();
+    CHECK(evbus::event("a").set_time(now).time() ==
+          std::chrono::floor<std::chrono::microseconds>(now));
+}
+
+TEST_CASE("a delay beyond the library's range causes one warning")
+{
+    std::FILE *const log = std::tmpfile();
+    const int original = dup(STDERR_FILENO);
+    REQUIRE(log);
+    const auto bytes_logged_after = [log](std::chrono::hours delay) {
+        error_of([delay] { evbus::event("a").postpone(delay); });
+        return lseek(fileno(log), 0, SEEK_CUR);
+    };
+
+    dup2(fileno(log), STDERR_FILENO);
+    CHECK(bytes_logged_after(24 * 24h) == 0);
+    const auto warning_bytes = bytes_logged_after(25 * 24h);
+    CHECK(warning_bytes > 0);
+    CHECK(bytes_logged_after(26 * 24h) == warning_bytes);
+
+    dup2(original, STDERR_FILENO);
+    close(original);
+    (void)std::fclose(log);
 }
