@@ -14,7 +14,7 @@ use std::time::Duration;
 #[derive(Clone)]
 pub struct Bus(Arc<Handle>);
 
-struct Handle(NonNull<sys::evbus>);
+pub(crate) struct Handle(NonNull<sys::evbus>);
 
 // SAFETY: any function of C may be called from any thread.
 unsafe impl Send for Handle {}
@@ -110,7 +110,7 @@ impl Bus {
             match made(sub) {
                 Ok(sub) => {
                     sys::evbus_sub_on_free(sub.as_ptr(), Some(free::<F>));
-                    Ok(Subscription::new(sub))
+                    Ok(Subscription::new(sub, Arc::downgrade(&self.0)))
                 }
                 Err(error) => {
                     drop(Box::from_raw(user));

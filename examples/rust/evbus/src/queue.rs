@@ -6,6 +6,7 @@ use evbus_sys as sys;
 use std::os::raw::c_int;
 use std::ptr::{self, NonNull};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Weak;
 use std::time::Duration;
 
 /// Only one loop takes a final answer. The others check `Queue::ends` at this interval.
@@ -51,7 +52,7 @@ impl Queue {
         made(unsafe {
             sys::evbus_queue_subscribe(self.raw(), pattern.as_ptr(), options.as_ptr(), 0)
         })
-        .map(Subscription::new)
+        .map(|sub| Subscription::new(sub, Weak::new()))
     }
 
     /// `None` if there was no event in time. [`Duration::MAX`] has no limit.

@@ -1,4 +1,5 @@
 //! Subscriptions and their handlers.
+use crate::bus::Handle;
 use crate::error::{c, check, ms, view, Result};
 use crate::event::Event;
 use crate::reason::{self, Responder};
@@ -7,6 +8,7 @@ use std::mem::ManuallyDrop;
 use std::os::raw::{c_int, c_void};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::ptr::NonNull;
+use std::sync::Weak;
 use std::time::Duration;
 
 /// What became of an event.
@@ -58,19 +60,23 @@ impl<T: Outcome, E> Outcome for std::result::Result<T, E> {
 
 /// Ends when it is dropped. Dropping it waits for its handler, except inside handlers.
 #[must_use = "a subscription ends when it is dropped"]
-pub struct Subscription(NonNull<sys::evbus_sub>);
+pub struct Subscription {
+    raw: NonNull<sys::evbus_sub>,
+    /// Empty for a queue's subscription, which has no handler.
+    bus: Weak<Handle>,
+}
 
 // SAFETY: any function of C may be called from any thread.
 unsafe impl Send for Subscription {}
 unsafe impl Sync for Subscription {}
 
 impl Subscription {
-    pub(crate) fn new(raw: NonNull<sys::evbus_sub>) -> Subscription {
-        Subscription(raw)
+    pub(crate) fn new(raw: NonNull<sys::evbus_sub>, bus: Weak<Handle>) -> Subscription {
+        Subscription { raw, bus }
     }
 
     pub fn raw(&self) -> *mut sys::evbus_sub {
-        self.0.as_ptr()
+        self.raw.as_ptr()
     }
 
     /// Until Redis has confirmed it.
@@ -90,6 +96,9 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
+        // The handler may own the last clone of the bus. The library drops the handler in a
+        // callback, where freeing the bus would discard the results of its last jobs.
+        let _bus = self.bus.upgrade();
         unsafe { sys::evbus_unsubscribe(self.raw()) };
     }
 }
