@@ -7,7 +7,12 @@ fn main() {
         println!("cargo:rerun-if-env-changed={name}");
     }
     let program = env::var("PKG_CONFIG").unwrap_or_else(|_| "pkg-config".into());
-    let answer = match Command::new(&program).args(["--libs", "evbus"]).output() {
+    let mut command = Command::new(&program);
+    if is_static_program() {
+        command.arg("--static");
+    }
+
+    let answer = match command.args(["--libs", "evbus"]).output() {
         Ok(output) if output.status.success() => output.stdout,
         Ok(output) => fail(&String::from_utf8_lossy(&output.stderr)),
         Err(error) => fail(&format!("{program}: {error}")),
@@ -19,6 +24,11 @@ fn main() {
             _ => println!("cargo:rustc-link-arg={word}"),
         }
     }
+}
+
+fn is_static_program() -> bool {
+    let features = env::var("CARGO_CFG_TARGET_FEATURE").unwrap_or_default();
+    features.split(',').any(|feature| feature == "crt-static")
 }
 
 fn fail(reason: &str) -> ! {
