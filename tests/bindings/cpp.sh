@@ -37,6 +37,7 @@ lint) lint ;;
     check 'the tests' "$programs/test"
     check 'the program of the README' tests/harness/readme.sh cpp
     check 'the follow-up of the README' tests/harness/readme_follow_ups.sh cpp
+    check 'the shutdown of the README' tests/harness/readme_shutdown.sh cpp
     summary
     ;;
 *)

@@ -41,6 +41,7 @@ build | lint | race) "$1" ;;
     check 'the same under the race detector' race
     check 'the program of the README' env GOCACHE="$(go env GOCACHE)" tests/harness/readme.sh go
     check 'the follow-up of the README' tests/harness/readme_follow_ups.sh go
+    check 'the shutdown of the README' tests/harness/readme_shutdown.sh go
     check 'the HTTP example of the README' tests/harness/readme_traces.sh go
     summary
     ;;

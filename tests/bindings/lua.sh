@@ -60,6 +60,7 @@ build | lint) "$1" ;;
     check 'its loops under valgrind' under_valgrind
     check 'the program of the README' tests/harness/readme.sh lua
     check 'the follow-up of the README' tests/harness/readme_follow_ups.sh lua
+    check 'the shutdown of the README' tests/harness/readme_shutdown.sh lua
     summary
     ;;
 *)

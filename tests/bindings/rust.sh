@@ -56,6 +56,7 @@ lint) lint ;;
     check 'cargo package' package
     check 'the program of the README' tests/harness/readme.sh rust
     check 'the follow-up of the README' tests/harness/readme_follow_ups.sh rust
+    check 'the shutdown of the README' tests/harness/readme_shutdown.sh rust
     summary
     ;;
 *)
