@@ -60,6 +60,7 @@ build_slow_hello() {
 slow_hello_finishes() { # slow_hello_finishes URL
     local said errors=$work/hello.err timed_out='still closing after'
     : >"$errors"
+    # shellcheck disable=SC2094
     said=$(EVBUS_REDIS_URL=$1 "$work/hello" < <(until_true grep "$timed_out" "$errors" >/dev/null) 2>>"$errors")
     [[ $? = 1 && $said = 'task.created 7' ]] && grep -q "$timed_out" "$errors" || ! cat "$errors"
 }

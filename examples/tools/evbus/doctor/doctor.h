@@ -64,7 +64,7 @@ struct doctor {
     const struct doctor_login *signed_by;                      /* borrowed */
     char user[128], kind[16], version[32], role[16], mode[16]; /* "": unknown */
     long long client_id;                                       /* from HELLO; 0: unknown */
-    char *info; /* owned: the answer to INFO; "": refused */
+    char *info;            /* owned: the answer to INFO; "": refused */
     bool is_config_denied; /* the last CONFIG GET failed for lack of a permission */
 };
 
