@@ -6,6 +6,7 @@ import asyncio
 import contextvars
 import itertools
 import sys
+import traceback
 import weakref
 from contextlib import suppress
 from ctypes import byref
@@ -257,7 +258,11 @@ class _AsyncLoop:
             if self._count % BATCH == 0:
                 await asyncio.sleep(0)  # other tasks have their turn, even if there always is an event
             self._event, self._task = await self._next(), asyncio.current_task()
-        except BaseException:
+        except BaseException as problem:
+            # The frames of the wait would keep the queue's descriptors until a garbage collection. A queue whose
+            # events need a result must stay, because the program may complete them while it handles the exception.
+            if self._events and not (self._events._explicit or self._events._has_inputs):
+                traceback.clear_frames(problem.__traceback__)
             self._end()
             raise
         return self._event
