@@ -130,6 +130,7 @@ class Bus:
     def _start_declared(self) -> None:
         loop = running_loop()
         if loop and not self._handle.closing and not in_handler(self._handle):  # a handler's own loop ends soon
+            self._roster.stop_timer()
             with _lock():
                 for handler in list(self._roster.declared.values()):
                     try:

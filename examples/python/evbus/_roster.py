@@ -55,15 +55,15 @@ class Roster:
     def drop_declared(self) -> None:
         """The bus is closing, so no event loop will start them."""
         self.declared = {}
-        self._stop_timer()
+        self.stop_timer()
 
     def _forget(self, handler: Handler) -> None:
         if handler._cancelled:
             self._permanent.pop(id(handler), None)
         if self.declared.pop(id(handler), None) and not self.declared:
-            self._stop_timer()
+            self.stop_timer()
 
-    def _stop_timer(self) -> None:
+    def stop_timer(self) -> None:
         timer = _timers.pop(self, None)
         if timer:
             timer.cancel()
@@ -79,7 +79,7 @@ class Roster:
 def _stop_timers() -> None:
     """After a fork, the event loops are in the children."""
     for roster in list(_timers):
-        roster._stop_timer()
+        roster.stop_timer()
 
 
 os.register_at_fork(after_in_parent=_stop_timers, after_in_child=_timers.clear)

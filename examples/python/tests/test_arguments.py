@@ -271,6 +271,10 @@ class Arguments(WithRedis):
                 self.assertTrue(line.startswith(start), line)
                 self.assertNotIn("canary", line)
 
+    def test_each_parameter_has_its_own_warning(self) -> None:
+        Event("a", ttl=True, delay=True)
+        self.assertEqual([line.split()[0] for line in self.take_warnings()], ["ttl", "delay"])
+
     def test_a_misread_name_stays(self) -> None:
         for group in (False, Names.PAID):
             self.here.subscribe("a", print, group=group).wait(30)
