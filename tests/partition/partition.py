@@ -21,6 +21,7 @@ TOPOLOGIES = ("sentinel", "cluster", "unsharded")
 SIDES = ("minority", "majority", "both")  # the machines that a client reaches during the partition
 TYPES = ("order.placed", "order.sent", "order.paid")  # with sharding, one for each master
 UNSHARDED_OWNER = 2  # the shard with the slot of {0}
+BULK_EVENTS = 160  # 9 MB: more than a twelfth of the outbox, and less than a twelfth of the history
 PATIENCE_SECONDS = 120  # more than a group needs to take over a job
 ELECTION_SECONDS = 400  # after a split vote, Sentinels wait for twice their failover-timeout
 
@@ -67,11 +68,19 @@ def topology_of(seed: int) -> str:
     return TOPOLOGIES[seed % len(TOPOLOGIES)]
 
 
+def can_stamp(library: str) -> bool:
+    """Releases before 0.10.0 refuse cluster.stamp."""
+    return not library[0].isdigit() or tuple(map(int, library.split("."))) >= (0, 10)
+
+
 class Scenario:
-    def __init__(self, seed: int, program: Path, folder: Path) -> None:
+    def __init__(self, seed: int, library: str, folder: Path) -> None:
         self.random, self.topology, self.folder = Random(seed), topology_of(seed), folder
         self.network, self.deployment, self.journal = Network(), Deployment(folder), Journal(folder)
         self.settings = documented_settings("In every process")
+        if self.topology == "cluster" and can_stamp(library):
+            self.settings |= documented_settings("With a sharded Cluster")
+        program = PROGRAMS[library]
         self.fleet = Fleet(Plan(seed, self.topology, [], {}, []), self.journal, self.settings, program, program)
         self.victim = {"sentinel": 0, "cluster": self.random.randrange(3), "unsharded": UNSHARDED_OWNER}[self.topology]
         self.addresses = dict(zip(SIDES, [MACHINES[self.victim], MACHINES[self.victim - 1], HOST]))
@@ -112,6 +121,9 @@ class Scenario:
             self.launch_publisher("busy", side, {}, "resume")
             # It sends as many heartbeats as it would in a partition of several minutes.
             self.launch_publisher("quiet", side, {"redis.ping.interval": "400ms"})
+        # Once resumed, it sends one burst of large events to the master that is cut off.
+        flow = f"flow event {TYPES[self.victim]} 3600000 {BULK_EVENTS} 1"
+        self.fleet.await_line(self.launch("bulk", "minority", {}, [flow, "probe"]), b" report ")
 
     def expect(self, rule: str, violations: Callable[[Run], Iterator[str]], seconds: float = PATIENCE_SECONDS) -> None:
         """Waits until the rule holds. A run that has already failed waits less."""
@@ -134,6 +146,7 @@ class Scenario:
         time.sleep(self.random.uniform(0, 3))
         self.network.isolate(MACHINES[self.victim], self.resets)
         self.journal.write("isolated", MACHINES[self.victim], "resets" if self.resets else "drops")
+        self.fleet.send("bulk-minority", "resume")
         # The cut outlasts the leases on the old master.
         end = time.monotonic() + int(self.settings["lease.ttl"].removesuffix("s")) + self.random.uniform(2, 8)
         for side in SIDES:
@@ -159,6 +172,7 @@ class Scenario:
                 return
             self.partition()
             self.expect_progress("after the partition", *SIDES)
+            self.fleet.send("bulk-minority", "probe")  # Closing waits for this event, which follows the resent ones.
             self.fleet.close(*(role for role in self.fleet.children if not role.startswith("consumer")))
             self.expect("no loss", lost_events)
             self.expect("fencing", higher_tokens, seconds=0)
@@ -173,7 +187,7 @@ class Scenario:
 def run_seed(seed: int, library: str, folder: Path) -> bool:
     title, began = f"seed {seed}, {topology_of(seed)}:", time.monotonic()
     try:
-        scenario = Scenario(seed, PROGRAMS[library], folder)
+        scenario = Scenario(seed, library, folder)
         scenario.run()
     except (SetupError, OSError) as error:
         print("FAIL", title, "no verdict, because the test itself failed:", error)
