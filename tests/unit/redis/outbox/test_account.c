@@ -93,6 +93,7 @@ static void add_acknowledged(struct evb_outbox *to, int count)
         now_ms++;
         add_backlog(to, 1);
         ck_assert_uint_eq(evb_outbox_next(to, &next, 1), 1);
+        next->scripted = true;
         ck_assert(evb_answer_ok(to, 1));
     }
 }
@@ -168,6 +169,21 @@ START_TEST(a_resent_window_leaves_room_for_new_events_and_quiet_windows)
 }
 END_TEST
 
+START_TEST(the_loss_of_displaced_events_is_reported)
+{
+    static struct evb_log silent;
+    open_partitions(_i);
+    busy->log = &silent;
+
+    add_acknowledged(busy, MOST);
+    add_backlog(quiet, 5);
+    evb_outbox_link_lost(busy);
+    evb_outbox_check_discarded(busy, 2, 0); /* the new master has only the first two events */
+    ck_assert_int_eq(atomic_load(&account.lost.rolled_back), 3);
+    close_partitions();
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("account");
@@ -180,6 +196,7 @@ int main(void)
     tcase_add_loop_test(tests, equal_windows_use_the_whole_outbox, 0, 2);
     tcase_add_loop_test(tests, a_window_yields_to_another_partitions_backlog, 0, 2);
     tcase_add_loop_test(tests, a_resent_window_leaves_room_for_new_events_and_quiet_windows, 0, 2);
+    tcase_add_loop_test(tests, the_loss_of_displaced_events_is_reported, 0, 2);
     suite_add_tcase(suite, tests);
     return run(suite);
 }
