@@ -102,6 +102,15 @@ describe("an argument", function()
         assert(own:close(PATIENCE))
     end)
 
+    it("postpones a job by the longest delay if it is longer", function()
+        local own = assert(evbus.open({ ["redis.url"] = "memory://", ["log.level"] = "error" }))
+        local jobs = assert(own:subscribe("job", { group = "crew" }))
+        assert(own:wait(PATIENCE))
+        assert(own:publish("job"))
+        assert(jobs:next(PATIENCE):postpone(MONTH))
+        assert(own:close(PATIENCE))
+    end)
+
     it("can be a handler before the options", function()
         local data
         local once = assert(bus:subscribe("a", function(event) data = event.data end, { limit = 1 }))
