@@ -85,7 +85,8 @@ const givenEntries = (values) =>
  * Whether a value, such as a Map or a number, has its content elsewhere than in properties.
  * @param {{}} value
  */
-const isOpaque = (value) => typeOf(value) !== 'Object' && Object.keys(value).length === 0;
+const isOpaque = (value) =>
+  value.constructor !== Object && typeOf(value) !== 'Object' && Object.keys(value).length === 0;
 
 /** @param {unknown} value */
 const isSequence = (value) => (typeof value === 'string' || Array.isArray(value)) && value.length > 0;

@@ -62,7 +62,10 @@ const setters = {
   ttl: (event, value, warn) => C.evbus_event_set_ttl(event, BigInt(toRequiredMs('ttl', value, warn))),
   delay: (event, value, warn) => C.evbus_event_set_delay(event, BigInt(toRequiredMs('delay', value, warn))),
   attributes(event, values) {
-    for (const [name, value] of givenEntries(values)) {
+    for (const name of Object.keys(values ?? {})) {
+      const value = values[name];
+      if (value === undefined) continue;
+
       const json = value instanceof RawJson ? value.bytes.toString() : JSON.stringify(value);
       if (json === undefined)
         throw wrongType(`the attribute ${name}`, 'a value that JSON can express', value);
@@ -163,7 +166,8 @@ function sendEvent(type, data, fields, warn, send, ids) {
   try {
     if (data !== undefined) check(setData(event, data, warn));
     if (fields.cause !== undefined) setters.cause(event, fields.cause, warn); // first: other options override it
-    for (const [name, value] of Object.entries(fields)) {
+    for (const name of Object.keys(fields)) {
+      const value = /** @type {Record<string, unknown>} */ (fields)[name];
       if (value === undefined || name === 'cause') continue;
       if (!Object.hasOwn(setters, name)) throw new TypeError(`there is no option "${name}"`);
       if (isGiven(value) || !TIMES.includes(name)) check(setters[name](event, value, warn));

@@ -47,6 +47,7 @@ const PORTION = 10;
 
 /** What the bus keeps is created here: the caller's AsyncLocalStorage state could keep an abandoned loop reachable. */
 const detached = new AsyncResource('evbus.subscription');
+detached.emitDestroy(); // tools that list open handles must not report it
 
 const counters = ['delivered', 'failed', 'dropped', 'queued', 'peak', 'polled', 'leading', 'lag_ms'];
 

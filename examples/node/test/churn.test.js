@@ -188,7 +188,9 @@ test('nothing stays of a closed bus, even if the program keeps its events', asyn
     const isLate = index % 2 === 1;
     const subscription = own.subscribe('news', { ack: 'manual' });
     own.publish('news');
-    const event = await next(subscription);
+    const loop = subscription[Symbol.asyncIterator]();
+    own.onerror = () => loop.return(); // the bus now refers to its loop
+    const { value: event } = await loop.next();
     kept.push(event);
 
     subscription.close();
@@ -230,10 +232,12 @@ for (const [kind, isLostFirst] of [
 test('dropping an iterator ends neither the subscription nor a request', async () => {
   const subscription = bus.subscribe('price', { limit: 2 });
   const reply = bus.request('price', 'tea', { timeout: PATIENCE });
-  const request = await next(subscription);
-  await collect();
-  request.reply(3);
+  await next(subscription).then(async (request) => {
+    await collect();
+    request.reply(3);
+  });
   assert.equal((await reply).data, 3);
+  await collect();
 
   bus.publish('price', 'milk');
   for await (const { data } of subscription) return assert.equal(data, 'milk');

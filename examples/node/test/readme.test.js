@@ -49,10 +49,8 @@ test('the first program prints the timeout if a handler outlasts it', async () =
   assert.match((await run(SHORT_LIMIT, slowHandler, blocks[0])).stderr, TIMEOUT_MESSAGE);
 });
 
-for (const [name, marker] of Object.entries({
-  worker: 'concurrency: 4',
-  'Next.js module': 'globalThis.bus',
-})) {
+const workers = { worker: block('concurrency: 4'), 'Next.js module': `${block('getBus')} getBus();` };
+for (const [name, code] of Object.entries(workers)) {
   test(`the ${name} prints the timeout, and returns a job that outlasts it`, async (t) => {
     const slowJob = `
       function sendInvoice() {
@@ -61,7 +59,7 @@ for (const [name, marker] of Object.entries({
       }
       await bus.connected(30000);
       bus.publish('order.paid');`;
-    assert.match((await run(IMPORT, SHORT_LIMIT, block(marker), slowJob)).stderr, TIMEOUT_MESSAGE);
+    assert.match((await run(IMPORT, SHORT_LIMIT, code, slowJob)).stderr, TIMEOUT_MESSAGE);
 
     const bus = new Bus(redis.settings);
     t.after(() => bus.close(30_000));
