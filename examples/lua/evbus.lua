@@ -266,7 +266,7 @@ local function given(values, name, false_is_absent)
 end
 
 -- The library's limits.
-local LONGEST_WAIT_MS, LONGEST_REQUEST_MS, LONGEST_TTL_MS = 2 ^ 31 - 1, 86400000, 2 ^ 53
+local LONGEST_WAIT_MS, LONGEST_REQUEST_MS, LONGEST_SPAN_MS = 2 ^ 31 - 1, 86400000, 2 ^ 53
 
 local function milliseconds(seconds, name, default)
     if not seconds or is_null(seconds) then
@@ -446,9 +446,9 @@ local function new_event(method, event_type, data, options, input)
         elseif setters[key] then
             result = setters[key](raw, text_argument(value, key))
         elseif key == "ttl" then
-            result = lib.evbus_event_set_ttl(raw, at_most(milliseconds(value, key), LONGEST_TTL_MS))
+            result = lib.evbus_event_set_ttl(raw, at_most(milliseconds(value, key), LONGEST_SPAN_MS))
         elseif key == "delay" then
-            result = lib.evbus_event_set_delay(raw, milliseconds(value, key))
+            result = lib.evbus_event_set_delay(raw, at_most(milliseconds(value, key), LONGEST_SPAN_MS))
         elseif key == "cause" then
             sum = sum + (value.is_job and FOLLOW_UP or 0)
         elseif key == "attrs" then
@@ -862,7 +862,8 @@ end
 --- Takes a key that one bus holds at a time, for so many seconds. False: another one has it.
 function Bus:claim(key, ttl)
     key = text_argument(key, "the key")
-    local done, result, code = ask(self, evbus.poll, lib.evbus_queue_claim, key, milliseconds(ttl, "ttl", 0))
+    local ttl_ms = at_most(milliseconds(ttl, "ttl", 0), LONGEST_SPAN_MS)
+    local done, result, code = ask(self, evbus.poll, lib.evbus_queue_claim, key, ttl_ms)
     if not done then
         return nil, result, code
     end

@@ -78,6 +78,13 @@ describe("an argument", function()
         end)
     end
 
+    it("is not reported as negative if it is too long", function()
+        bus:close()
+        bus = assert(evbus.open("memory://too-long"))
+        assert.matches("delay of %d+ ms", (select(2, bus:publish("a", 1, { delay = math.huge }))))
+        assert.matches("ttl%S* %d+:", (select(2, bus:claim("a", math.huge))))
+    end)
+
     it("causes no warning if it works", function()
         assert(bus:publish(named, 1, { id = 7, attrs = { paid = false }, ttl = math.huge, local_only = true }))
         assert(bus:publish("a", 1, { ttl = false, delay = false, cause = false }))
