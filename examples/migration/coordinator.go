@@ -31,7 +31,11 @@ func run(ctx context.Context, listener net.Listener) error {
 	if err != nil {
 		return err
 	}
-	defer bus.Close()
+	defer func() {
+		if err := bus.Close(); err != nil {
+			log.Print(err)
+		}
+	}()
 
 	// Only the leader is called: for each event, and every POLL_INTERVAL.
 	scheduler, err := bus.Consume(ctx, "task.created", scheduleOneCycle,
