@@ -107,7 +107,7 @@ static void displace_oldest(struct evb_outbox *outbox)
 
 enum unit { EVENTS, BYTES };
 
-/* Returns the outbox whose window must shrink, or NULL. `backlog` is the room that is in use outside
+/* Returns the outbox whose window must shrink, or NULL. `backlog` is the room in use outside
  * the windows. A window may exceed an equal share of the limit only while a quarter stays free: a
  * window that is being resent cannot give its room to new events. */
 static inline struct evb_outbox *find_excess(struct evb_account *account, enum unit unit,
