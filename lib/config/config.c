@@ -7,6 +7,7 @@
 #include "base/ascii.h"
 #include "base/buf.h"
 #include "base/err.h"
+#include "base/json.h"
 #include "base/list.h"
 #include "base/platform.h"
 #include "base/secret.h"
@@ -845,6 +846,7 @@ evbus_config *evbus_config_new(void)
         return evb_none(EVB_NO_HANDLE);
     }
     snprintf(config->program, sizeof config->program, "%s", evb_platform_program_name());
+    evb_text_tame(config->program); /* a title may have been cut inside a character */
     for (int i = 0; i < EVB_CFG_COUNT; i++)
         config->values[i].number = default_number((enum evb_cfg)i);
     if (prefixes_update(config)) {

@@ -954,7 +954,14 @@ START_TEST(secrets_are_wiped)
 }
 END_TEST
 
-static const char *const titles[] = {"billing-worker", "api", "worker /srv/shop"};
+static const struct {
+    const char *title, *name;
+} titles[] = {
+    {"billing-worker", "billing-worker"},
+    {"api", "api"},
+    {"worker /srv/shop", "worker /srv/shop"},
+    {"caf\xc3\xa9\xc3", "caf\xc3\xa9?"},
+};
 
 START_TEST(default_name_survives_a_process_title)
 {
@@ -963,13 +970,13 @@ START_TEST(default_name_survives_a_process_title)
     program_invocation_name = arguments;
     program_invocation_short_name = strrchr(arguments, '/') + 1;
     evbus_config *before = evbus_config_new();
-    strncpy(arguments, titles[_i], sizeof arguments - 1);
+    strncpy(arguments, titles[_i].title, sizeof arguments - 1);
     evbus_config *after = evbus_config_new();
     program_invocation_name = full_name;
     program_invocation_short_name = name;
 
     ck_assert_str_eq(evbus_config_get(before, "bus.name"), "node");
-    ck_assert_str_eq(evbus_config_get(after, "bus.name"), titles[_i]);
+    ck_assert_str_eq(evbus_config_get(after, "bus.name"), titles[_i].name);
     evbus_config_free(before);
     evbus_config_free(after);
 }
