@@ -32,7 +32,7 @@ class Delivery {
   isWatched = false;
   /** The loop that took it can never continue. */
   isAbandoned = false;
-  /** Shutdown has taken it from the program, whose result is then ignored. */
+  /** Shutdown or garbage collection has taken it from the program, whose result is then ignored. */
   isRevoked = false;
   /** @type {import('./outgoing.js').CauseIds | undefined} */
   ids;
@@ -187,10 +187,16 @@ class Deliveries {
    * @param {((fence: number) => boolean) | undefined} isDeposed for a leader: whether this term has ended
    * @param {() => void} onEmpty called when the last event in flight has ended
    */
-  constructor(host, { isManual, isRetried, countsDrops, isGroup, isClaimed, timeout }, isDeposed, onEmpty) {
+  constructor(
+    host,
+    { isManual, isReliable, isRetried, countsDrops, isGroup, isClaimed, timeout },
+    isDeposed,
+    onEmpty,
+  ) {
     this.#bus = new WeakRef(host.bus);
     this.warn = host.warn;
     this.isManual = isManual;
+    this.isReliable = isReliable;
     this.isRetried = isRetried;
     this.countsDrops = countsDrops;
     this.isGroup = isGroup;
@@ -305,6 +311,16 @@ class Deliveries {
   revoke(delivery) {
     if (delivery.handle === null) return;
     C.evbus_event_return(delivery.handle);
+    delivery.isRevoked = true;
+    this.finish(delivery);
+  }
+
+  /**
+   * Ends the event of a lost loop after close(). Returning one that cannot come again would count as a drop.
+   * @param {Delivery} delivery
+   */
+  releaseAbandoned(delivery) {
+    if (this.isReliable) return this.revoke(delivery);
     delivery.isRevoked = true;
     this.finish(delivery);
   }

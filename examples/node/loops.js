@@ -15,7 +15,7 @@ const { whenLost } = require('./lost.js');
 /**
  * @typedef {object} LoopState it outlives its loop
  * @property {Delivery} [current]
- * @property {WeakRef<Event>} [request] the current event, if the program can reply to it
+ * @property {WeakRef<Event>} [event] the current one, which the program may keep for longer than the loop
  */
 
 class Loops {
@@ -64,7 +64,7 @@ class Loops {
       state.current = taken[0];
       state.current.isStarted = true;
       if (isManual || isRetried) deliveries.watch(events[0], state.current);
-      else state.request = events[0].deadline === null ? undefined : new WeakRef(events[0]);
+      else state.event = new WeakRef(events[0]);
       if (events[0].type !== 'evbus.poll') {
         left--;
         this.#taken++;
@@ -101,13 +101,14 @@ class Loops {
    */
   #onLost(state) {
     const { subscription, options, deliveries } = this.#source;
-    const request = state.request?.deref();
-    if (request) return whenLost(request, subscription, this.#onLost.bind(this, state));
+    const event = state.event?.deref();
+    if (event) whenLost(event, subscription, this.#onLost.bind(this, state));
+    if (event && event.deadline !== null) return; // the program can still reply
 
     const { current } = state;
     if (current && !current.isWatched) {
-      if (!options.isReliable) deliveries.finish(current);
-      else if (subscription.handle === null) deliveries.revoke(current);
+      if (!options.isReliable && !event) deliveries.finish(current);
+      else if (subscription.handle === null) deliveries.releaseAbandoned(current);
       else current.isAbandoned = true; // returning it before close() would repeat it in another loop
     }
 

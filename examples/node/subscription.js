@@ -152,7 +152,8 @@ class Subscription {
     subscriptions.release(this.handle); // first, or what is returned would be delivered here again
     this.handle = null;
     for (const delivery of this.#deliveries) {
-      if (!delivery.isStarted || delivery.isAbandoned) this.#deliveries.revoke(delivery);
+      if (delivery.isAbandoned) this.#deliveries.releaseAbandoned(delivery);
+      else if (!delivery.isStarted) this.#deliveries.revoke(delivery);
     }
     this.#watchCalls();
     this.#wake();

@@ -119,8 +119,10 @@ function limitDelay(ms, warn) {
  */
 function toTimeout(name, value, warn, fallback = DEFAULT_TIMEOUT) {
   if (isGiven(value) && Number.isNaN(parseDuration(value))) {
+    // A listener receives the name of a signal, or an Event.
     const isFromProcessOn = typeof value === 'string' && Object.hasOwn(constants.signals, value);
-    if (!isFromProcessOn) warn(name, value, `is ignored; pass ${DURATION}`);
+    if (!isFromProcessOn && !(value instanceof globalThis.Event))
+      warn(name, value, `is ignored; pass ${DURATION}`);
     return fallback;
   }
 

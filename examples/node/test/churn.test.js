@@ -244,6 +244,30 @@ test('dropping an iterator ends neither the subscription nor a request', async (
   assert.fail('the subscription has ended');
 });
 
+test('an event that outlives its iterator can be returned', async () => {
+  const subscription = bus.subscribe('note');
+  for (const data of [1, 2]) bus.publish('note', data);
+  const event = await next(subscription);
+
+  await collect();
+  event.return();
+  for await (const { data } of subscription) return assert.equal(data, 1);
+  assert.fail('the subscription has ended');
+});
+
+test('a kept event does not keep its closed subscription, and still accepts a result', async () => {
+  const subscription = bus.subscribe('note');
+  bus.publish('note');
+  const event = await next(subscription);
+
+  subscription.close();
+  let isClosed = false;
+  subscription.closed.then(() => (isClosed = true));
+  await collectUntil(() => isClosed);
+  assert.doesNotThrow(() => event.fail('unreadable'));
+  assert.equal(bus.stats().dropped, 0);
+});
+
 test('a returned event does not use up the limit of lost loops', async () => {
   const subscription = bus.subscribe('row', { limit: 1, ack: 'manual' });
   bus.publish('row');

@@ -99,3 +99,19 @@ test('the stream ends its subscription when the client leaves', async () => {
   const { stdout, stderr } = await run(IMPORT, block('streamNews'), visit);
   assert.deepEqual([stdout, stderr], ['data: 7\n\n', '']);
 });
+
+test('the stream does not subscribe for a client that has already left', async () => {
+  const visit = `
+    import { once } from 'node:events';
+    import { createServer, get } from 'node:http';
+    const bus = new Bus();
+    const server = createServer().listen(0, '127.0.0.1');
+    await once(server, 'listening');
+    const client = get({ host: '127.0.0.1', port: server.address().port }).on('error', () => {});
+    const [request, response] = await once(server, 'request');
+    client.destroy();
+    await once(response, 'close');
+    await streamNews(request, response);
+    server.close();`;
+  assert.equal((await run(IMPORT, block('streamNews'), visit)).stderr, '');
+});
