@@ -18,7 +18,7 @@ _INSTALLED = "/usr/local/lib/libevbus.0.dylib" if sys.platform == "darwin" else 
 
 def _remedy() -> str:
     remedy = "Install libevbus {}.{}.{} or later ".format(*_OLDEST)
-    remedy += '(in its source tree: make deps-build, make install, ldconfig), or set EVBUS_LIBRARY to its path.'
+    remedy += "(in its source tree: make deps-build, make install, ldconfig), or set EVBUS_LIBRARY to its path."
     if os.path.exists(_WHY_NOT_CARRIED):
         with open(_WHY_NOT_CARRIED, encoding="utf-8") as note:
             remedy += "\n" + note.read().strip()
