@@ -171,6 +171,13 @@ static const char *name_remedy(const struct doctor *doctor)
            "'replica-announce-ip'";
 }
 
+static bool is_unknown_issuer(int code)
+{
+    return code == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
+           code == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN ||
+           code == X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT;
+}
+
 static void say_verdict(struct doctor *doctor, SSL *ssl, int code, const char *name)
 {
     const char *remedy = "Inspect it with: openssl s_client -showcerts -connect";
@@ -185,6 +192,8 @@ static void say_verdict(struct doctor *doctor, SSL *ssl, int code, const char *n
     if (code == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY &&
         sk_X509_num(SSL_get0_verified_chain(ssl)) > 1)
         remedy = "Its intermediate CA is not trusted: set tls.ca.file to the root CA's certificate";
+    if (is_unknown_issuer(code) && lacks_cas(doctor))
+        remedy = "This system has no trusted CAs: install ca-certificates, or set tls.ca.file";
     list_names(ssl, names, sizeof names);
     if (named && X509_get_ext_by_NID(SSL_get0_peer_certificate(ssl), NID_subject_alt_name, -1) < 0)
         doctor_say(doctor, "tls", DOCTOR_REFUSED,
@@ -213,11 +222,6 @@ static bool judge(struct doctor *doctor, SSL *ssl, const struct inspection *foun
             "and all events\nSet tls.verify=full, and tls.ca.file to the issuer's certificate",
             SSL_get_version(ssl));
         return true;
-    }
-    if (found->count > 0 && lacks_cas(doctor)) {
-        doctor_say(doctor, "tls", DOCTOR_REFUSED,
-                   "this system has no trusted CAs\nInstall ca-certificates, or set tls.ca.file");
-        return false;
     }
     for (int i = 0; i < found->count; i++)
         say_verdict(doctor, ssl, found->codes[i], name);
