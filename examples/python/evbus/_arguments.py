@@ -92,6 +92,8 @@ def as_seconds(parameter: str, value: Any) -> float:
     except OverflowError:
         return math.inf if value > 0 else -math.inf
     except (TypeError, ValueError):
+        if isinstance(value, str):
+            raise TypeError(f"{parameter} must be seconds, or a whole number and one unit: ms, s, m, h or d") from None
         raise refusal(parameter, value, 'seconds, a timedelta or a text such as "30s"') from None
 
 

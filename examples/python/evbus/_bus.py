@@ -367,7 +367,7 @@ class Bus:
         options: Dict[str, Any] = given(locals(), "pattern", "options")
         if callable(pattern):
             warn("pattern", pattern, 'subscribes nothing: write @bus.on("task.*"), with a pattern')
-        if "options" in unknown:
+        if unknown.get("options") is not None:
             warn("options", unknown.get("options"), "is ignored: pass each option as a keyword argument")
 
         def subscribe(handler: H) -> H:

@@ -31,14 +31,24 @@ def warn_of_changes(event: Event) -> None:
     if "data" in assigned and not _is_sent(event, assigned["data"]):
         warn("Event.data", assigned["data"], "was changed, which is not sent: create an Event with the new data")
 
+    is_subclass = type(event).__bases__ != (object,)  # it may have fields of its own with these names
     given = {"json": event.is_json, "delay": event._schedule, "due": event._schedule, "cause": event._cause}
     for name, was_given in given.items():
-        if assigned.get(name) is not None and not was_given:
+        if assigned.get(name) is not None and not (was_given or is_subclass):
             warn(f"Event.{name}", assigned[name], f"was assigned, which is not sent: pass {name}= to Event()")
 
     lent, original = event._lent_attrs or ({}, {})
-    if lent != original and lent not in (event.attrs, event.typed_attrs):
+    if lent != original and not _are_attrs_sent(event, lent, original):
         warn("Event.attrs", lent, "is a copy, whose changes are not sent: call set_attr()")
+
+
+def _are_attrs_sent(event: Event, lent: Dict[str, Any], original: Dict[str, Any]) -> bool:
+    """Whether set_attr() has repeated each change of the copy. It cannot remove an attribute."""
+    if original.keys() - lent.keys():
+        return False
+
+    changes = {name: value for name, value in lent.items() if value is not original.get(name)}
+    return changes.items() <= event.attrs.items() or changes.items() <= event.typed_attrs.items()
 
 
 def _is_sent(event: Event, data: object) -> bool:

@@ -28,6 +28,8 @@ def simplified(value: Any) -> Any:
         return str(value)
     if hasattr(type(value), "model_dump"):  # pydantic; its attributes would reveal secrets and excluded fields
         return value.model_dump(mode="json", by_alias=True)
+    if "__pydantic_serializer__" in vars(type(value)):  # a pydantic dataclass, which can exclude fields too
+        return value.__pydantic_serializer__.to_python(value, mode="json", by_alias=True)
     if dataclasses.is_dataclass(type(value)):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     return value

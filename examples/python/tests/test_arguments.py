@@ -11,6 +11,7 @@ from decimal import Decimal
 from enum import Enum
 from logging.handlers import BufferingHandler
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, Callable
 from uuid import UUID
 
@@ -56,6 +57,12 @@ class Model:
         return arguments
 
 
+class Validated(Line):
+    """What the package may use of a pydantic dataclass."""
+
+    __pydantic_serializer__ = SimpleNamespace(to_python=lambda value, **arguments: arguments)
+
+
 class Secret:
     def get_secret_value(self) -> str:
         return "canary"
@@ -98,6 +105,7 @@ class Arguments(WithRedis):
             (Names.PAID, "order.paid"),
             (Line([Line(Decimal("19.90"))]), {"total": [{"total": "19.90"}]}),
             ([Model()], [{"mode": "json", "by_alias": True}]),
+            (Validated("excluded"), {"mode": "json", "by_alias": True}),
             ([Line({ID: {Plain.PAID: 1, 2: None}})], [{"total": {str(ID): {"order.paid": 1, "2": None}}}]),
         ]
         self.here.subscribe("row", lambda request: request.reply(table[request.data][0]))
@@ -111,6 +119,7 @@ class Arguments(WithRedis):
     def test_durations(self) -> None:
         for value in (90, Decimal(90), "90", "90s", "90000ms", timedelta(seconds=90)):
             self.assertEqual(Event("a", ttl=value).ttl, 90)
+        self.assertRaisesRegex(TypeError, "^ttl .*whole number and one unit", Event, "a", ttl="1.5s")
         self.assertEqual(Event("a", ttl=0.0001).ttl, 0.001)
         self.assertEqual(Event.from_json(Event("a", ttl=math.inf).to_json()).ttl, 1e15)
 
@@ -169,6 +178,7 @@ class Arguments(WithRedis):
 
     def test_neighbouring_values_work_without_a_warning(self) -> None:
         self.here.subscribe("a", print, scope=Plain.LOCAL, concurrency=Plain.TWO, size="10", poll=False, echo=True)
+        self.here.on("a", options=None)
         open_with(outbox_full=Plain.REJECT, bus_name=Path("shop"), key_prefix=ID, redis_password=7, log_stderr=False)
         self.assertEqual(Event("a", time=date(2030, 1, 2)).time, datetime(2030, 1, 2).astimezone())
 
@@ -180,6 +190,28 @@ class Arguments(WithRedis):
         read.set_attr("m", 2)
         self.here.publish(read)
         changed.data.append(2)
+
+    def test_attributes_that_are_copied_back_cause_no_warning(self) -> None:
+        event = Event("a")
+        carrier = event.attrs
+        carrier["trace"] = "1"
+        event.set_attr("trace", carrier["trace"])
+        event.set_attr("host", "web")
+        self.here.publish(event)
+
+    def test_the_fields_of_a_subclass_cause_no_warning(self) -> None:
+        class Invoice(evbus.Event):
+            def __init__(self, due: date) -> None:
+                super().__init__("invoice", {"due": due})
+                self.due = due
+
+        self.here.publish(Invoice(NOON))
+
+    def test_removing_an_attribute_causes_a_warning(self) -> None:
+        event = Event("a", attrs={"internal": "1"})
+        del event.attrs["internal"]
+        self.here.publish(event)
+        self.assertIn("Event.attrs", *self.take_warnings())
 
     def test_an_error_names_the_parameter(self) -> None:
         bus, event = self.here, Event("a")
