@@ -86,7 +86,6 @@ test('one pattern keeps related types in order', async () => {
 
 test('the stream ends its subscription when the client leaves', async () => {
   const visit = `
-    import { once } from 'node:events';
     import { createServer, get } from 'node:http';
     const bus = new Bus();
     const server = createServer(streamNews).listen(0, '127.0.0.1');
@@ -102,7 +101,6 @@ test('the stream ends its subscription when the client leaves', async () => {
 
 test('the stream does not subscribe for a client that has already left', async () => {
   const visit = `
-    import { once } from 'node:events';
     import { createServer, get } from 'node:http';
     const bus = new Bus();
     const server = createServer().listen(0, '127.0.0.1');
