@@ -70,11 +70,11 @@ rust)
     ;;
 esac
 
-assemble() { # the package of $source, with the tests of the release and the README that they read
+assemble() { # the package of $source, with the tests of the release and the documents that they read
     # shellcheck disable=SC2086
     rm -rf "$work/examples" && mkdir -p "$work/examples" && ln -sfn "$source/include" "$work/include" &&
         cp -a "$source/examples/$language" "$package" && (cd "$package" && rm -rf $tests) &&
-        (cd "$released/examples/$language" && cp -a --parents $tests README.md "$package") &&
+        (cd "$released/examples/$language" && cp -a --parents $tests ./*.md "$package") &&
         printf 'Name: evbus\nDescription: evbus\nVersion: 0\nCflags: -I%s\nLibs: -L%s -levbus\n' \
             "$source/include" "$B" >"$work/evbus.pc"
 }
