@@ -4,6 +4,7 @@
  */
 #ifndef GATEWAY_H
 #define GATEWAY_H
+#include "../base/list.h"
 #include "../transport/transport.h"
 #include "settings.h"
 #include "tokens.h"
@@ -52,10 +53,9 @@ struct gateway {
     /* loop only */
     struct hub *hub;
     struct figures figures;
-    struct client *clients; /* list */
-    int client_count;
-    int request_count; /* admitted, and not yet answered in full */
-    int jobs;          /* that wait for the bus */
+    struct list clients; /* newest first */
+    int request_count;   /* admitted, and not yet answered in full */
+    int jobs;            /* that wait for the bus */
     struct timer *second, *deadline;
     bool ending, flushed;
     int64_t end_ms; /* when to end, whatever still waits */

@@ -173,7 +173,7 @@ void guard_renew(struct gateway *gateway)
         return;
     }
     gateway->tokens = tokens;
-    for (struct client *client = gateway->clients; client; client = client->next) {
+    LIST_EACH(struct client, client, &gateway->clients, link) {
         if (tokens_find(tokens, client->access.token, &access) && may_go_on(client, &access))
             client->access = access;
         else

@@ -186,11 +186,11 @@ void request_delay_shutdown(struct request *request)
 bool request_has_room_for_client(struct request *request)
 {
     struct gateway *gateway = request->gateway;
-    if (gateway->client_count < gateway->settings.clients)
+    if (gateway->clients.count < gateway->settings.clients)
         return true;
     gateway->figures.clients_refused++;
     request_refuse(request, 429, "there are %d clients, and --clients allows no more: try later",
-                   gateway->client_count);
+                   gateway->clients.count);
     return false;
 }
 

@@ -518,7 +518,7 @@ void api_metrics(struct request *request)
                 "evbus_gateway_clients %d\n"
                 "# HELP evbus_gateway_waiting Publish requests that wait for room or Redis.\n"
                 "# TYPE evbus_gateway_waiting gauge\nevbus_gateway_waiting %d\n",
-                bus, gateway->client_count, publisher_waiting());
+                bus, gateway->clients.count, publisher_waiting());
 #define X(name)                                                                                    \
     fprintf(out,                                                                                   \
             "# HELP evbus_gateway_" #name "_total See /stats.\n# TYPE evbus_gateway_" #name        \
@@ -540,7 +540,7 @@ void api_stats(struct request *request)
     struct gateway *gateway = request->gateway;
     char *bus = evbus_stats_json(gateway->bus);
     json_t *own =
-        json_pack("{s:i, s:i}", "clients", gateway->client_count, "waiting", publisher_waiting());
+        json_pack("{s:i, s:i}", "clients", gateway->clients.count, "waiting", publisher_waiting());
 #define X(name) json_object_set_new(own, #name, json_integer((json_int_t)gateway->figures.name));
     FIGURES(X)
 #undef X

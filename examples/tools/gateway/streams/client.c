@@ -60,12 +60,7 @@ struct client *client_open(struct gateway *gateway, struct connection *connectio
     client->gateway = gateway;
     client->connection = connection;
     client->access = *access;
-    client->next = gateway->clients;
-    client->link = &gateway->clients;
-    if (client->next)
-        client->next->link = &client->next;
-    gateway->clients = client;
-    gateway->client_count++;
+    list_prepend(&gateway->clients, &client->link);
     client->capacity = gateway->settings.queue_events;
     client->number = ++gateway->figures.clients_accepted;
     list_append(&turns[turn], &client->turn);
@@ -113,12 +108,9 @@ void client_free(struct client *client)
         message_unref(take_first(client));
     burst_bytes -= (size_t)(client->capacity - client->gateway->settings.queue_events) *
                    sizeof(struct message *);
-    *client->link = client->next;
-    if (client->next)
-        client->next->link = client->link;
+    list_remove(&client->link);
     list_remove(&client->turn);
     list_remove(&client->backlog);
-    client->gateway->client_count--;
     free(client->ring);
     free(client);
 }
@@ -296,14 +288,12 @@ void clients_check(struct gateway *gateway)
         check_backlog(CONTAINER_OF(at, struct client, backlog), &gateway->settings, now);
     }
     turn = (turn + 1) % KEEP_ALIVE_S;
-    for (struct link *at = turns[turn].first; at; at = at->next) {
-        struct client *client = CONTAINER_OF(at, struct client, turn);
+    LIST_EACH(struct client, client, &turns[turn], turn)
         client->kind->keep_alive(client);
-    }
 }
 
 void clients_close_all(struct gateway *gateway, const char *why)
 {
-    for (struct client *client = gateway->clients; client; client = client->next)
+    LIST_EACH(struct client, client, &gateway->clients, link)
         client_close(client, why);
 }

@@ -30,10 +30,10 @@ struct client {
     struct gateway *gateway;
     struct connection *connection;
     struct access access;
-    uint64_t number;             /* in the log */
-    struct client *next, **link; /* among all */
-    struct link turn;            /* among those whose keep_alive() is due in the same second */
-    struct interest *interests;  /* owned by the hub */
+    uint64_t number;            /* in the log */
+    struct link link;           /* among all */
+    struct link turn;           /* among those whose keep_alive() is due in the same second */
+    struct interest *interests; /* owned by the hub */
     int interest_count;
     uint64_t gap; /* the hub's number of the last one that it received */
     /* its queue */
@@ -51,7 +51,7 @@ struct client {
     bool needs_ping;
 };
 
-/* NULL: no memory. The caller has looked at client_count. */
+/* NULL: no memory. The caller has checked --clients. */
 struct client *client_open(struct gateway *gateway, struct connection *connection,
                            const struct client_kind *kind, const struct access *access);
 void client_free(struct client *client); /* its connection has ended */

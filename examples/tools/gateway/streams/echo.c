@@ -9,7 +9,7 @@ enum { BYTES_MOST = 32 << 20, EVENT_OVERHEAD = 512 };
 
 struct echo {
     struct map_node node; /* first */
-    struct echo *next, *previous;
+    struct link link;
     evbus_event *event; /* owned; NULL: it was sent */
     int64_t since_ms;
     size_t bytes;
@@ -17,6 +17,11 @@ struct echo {
 };
 
 static size_t all_bytes; /* of all patterns */
+
+static struct echo *echo_of(struct link *link)
+{
+    return list_item(link, offsetof(struct echo, link));
+}
 
 static void set_bytes(struct echo *echo)
 {
@@ -31,13 +36,9 @@ static void set_bytes(struct echo *echo)
 static void forget(struct echoes *echoes, struct echo *echo)
 {
     map_remove(&echoes->by_key, &echo->node);
-    if (echoes->first == echo)
-        echoes->first = echo->next;
-    else
-        echo->previous->next = echo->next;
-    *(echo->next ? &echo->next->previous : &echoes->last) = echo->previous;
-    if (echoes->unsent == echo)
-        echoes->unsent = echo->next;
+    if (echoes->unsent == &echo->link)
+        echoes->unsent = echo->link.next;
+    list_remove(&echo->link);
     all_bytes -= echo->bytes;
     evbus_event_unref(echo->event);
     free(echo);
@@ -60,18 +61,16 @@ void echoes_expect(struct echoes *echoes, evbus_event *event)
     }
     echo->event = evbus_event_ref(event);
     echo->since_ms = now_ms();
-    echo->previous = echoes->last;
-    *(echoes->last ? &echoes->last->next : &echoes->first) = echo;
-    echoes->last = echo;
+    list_append(&echoes->all, &echo->link);
     if (!echoes->unsent)
-        echoes->unsent = echo;
+        echoes->unsent = &echo->link;
     set_bytes(echo);
 }
 
 bool echoes_arrive(struct echoes *echoes, const evbus_event *event)
 {
     char key[EVENT_KEY_ROOM];
-    if (!echoes->first)
+    if (!echoes->all.first)
         return false;
 
     event_key(event, key);
@@ -84,11 +83,11 @@ bool echoes_arrive(struct echoes *echoes, const evbus_event *event)
 
 evbus_event *echoes_next_unsent(struct echoes *echoes)
 {
-    struct echo *echo = echoes->unsent;
+    struct echo *echo = echo_of(echoes->unsent);
     if (!echo)
         return NULL;
     evbus_event *event = echo->event;
-    echoes->unsent = echo->next;
+    echoes->unsent = echo->link.next;
     echo->event = NULL;
     set_bytes(echo);
     return event;
@@ -96,13 +95,16 @@ evbus_event *echoes_next_unsent(struct echoes *echoes)
 
 bool echoes_any_sent(const struct echoes *echoes)
 {
-    return echoes->first != echoes->unsent;
+    return echoes->all.first != echoes->unsent;
 }
 
 void echoes_expire(struct echoes *echoes, int64_t before_ms)
 {
-    while (echoes->first && echoes->first->since_ms < before_ms)
-        forget(echoes, echoes->first);
+    for (struct echo *echo = echo_of(echoes->all.first), *next; echo && echo->since_ms < before_ms;
+         echo = next) {
+        next = echo_of(echo->link.next);
+        forget(echoes, echo);
+    }
 }
 
 void echoes_fini(struct echoes *echoes)

@@ -5,14 +5,15 @@
  */
 #ifndef GATEWAY_ECHO_H
 #define GATEWAY_ECHO_H
+#include "../base/list.h"
 #include "../base/map.h"
 #include <evbus.h>
 #include <stdbool.h>
 
 struct echoes {
     struct map by_key;
-    struct echo *first, *last; /* in publishing order */
-    struct echo *unsent;       /* the first that echoes_next_unsent() has not returned */
+    struct list all;     /* in publishing order */
+    struct link *unsent; /* the first that echoes_next_unsent() has not returned */
 };
 
 /* Does nothing at the memory limit: the event then waits for Redis. */
