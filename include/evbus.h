@@ -338,6 +338,9 @@ int evbus_queue_fd(evbus_queue *queue);
 /* The same for runtimes that read and close what they poll: the caller's own. When it is readable,
  * read it, then take events until there are none. Its end of file: the queue was freed. */
 int evbus_queue_fd_dup(evbus_queue *queue);
+/* While on, closing waits for the backlog of the queue's subscriptions with ack=explicit, even if
+ * no event is taken for 500 ms. For a consumer whose event loop may be busy. */
+int evbus_queue_expect_consumer(evbus_queue *queue, int on);
 /* name: "queued", "peak", "dropped", "slow" or "subscriptions" */
 int64_t evbus_queue_stat(const evbus_queue *queue, const char *name);
 /* Ends the queue's subscriptions, whose handles must still be released. */

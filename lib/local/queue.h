@@ -30,6 +30,7 @@ struct evbus_queue {
 
     /* The bus refuses what consumers publish, so a pull no longer marks events as handled. */
     atomic_bool sealed;
+    atomic_bool expects_consumer; /* evbus_queue_expect_consumer() */
 
     struct evb_node node; /* among the bus's; under the bus's lock of queues */
 

@@ -427,6 +427,17 @@ int evbus_queue_fd_dup(evbus_queue *queue)
     return copy >= 0 ? copy : evb_fail_errno("fcntl");
 }
 
+int evbus_queue_expect_consumer(evbus_queue *queue, int on)
+{
+    if (!queue)
+        return evb_fail_null(EVB_NO_QUEUE, "evbus_queue_expect_consumer: no queue (NULL)");
+    if (check_fork(queue) != 0)
+        return EVBUS_EFORK;
+
+    atomic_store(&queue->expects_consumer, on != 0);
+    return 0;
+}
+
 /* With ack=explicit, a subscription counts until nothing is in flight. Lock held. */
 static int count_subs(const evbus_queue *queue)
 {

@@ -258,6 +258,7 @@ extern "C" {
     ) -> c_int;
     pub fn evbus_queue_fd(queue: *mut evbus_queue) -> c_int;
     pub fn evbus_queue_fd_dup(queue: *mut evbus_queue) -> c_int;
+    pub fn evbus_queue_expect_consumer(queue: *mut evbus_queue, on: c_int) -> c_int;
     pub fn evbus_queue_stat(queue: *const evbus_queue, name: *const c_char) -> i64;
     pub fn evbus_queue_free(queue: *mut evbus_queue);
 
