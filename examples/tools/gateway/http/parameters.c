@@ -34,6 +34,7 @@ static const struct parameter parameters[] = {
     {.name = "limit"},
     {.name = "order"},
     {.name = "pattern", .if_ignored = "use type or, on a WebSocket, send a subscribe message"},
+    {.name = "positions"},
     {.name = "quick"},
     {.name = "since"},
     {.name = "source"},

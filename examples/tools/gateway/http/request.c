@@ -147,7 +147,9 @@ void request_make_response(struct request *request, struct response *response)
     request->gateway->figures.http_refused += request->status >= 400;
     add_header(response, "server", "evbus-gateway");
     add_header(response, "content-type", request->type);
-    add_header(response, "cache-control", "no-store");
+    /* A proxy that compresses a stream holds its messages back. */
+    add_header(response, "cache-control",
+               request->is_stream ? "no-store, no-transform" : "no-store");
     add_header(response, "x-content-type-options", "nosniff");
     add_origin(response, &request->pass);
     add_special(response, request);

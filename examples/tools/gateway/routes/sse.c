@@ -11,7 +11,7 @@
 
 enum { RETRY_LEAST_MS = 1000, RETRY_SPREAD_MS = 2000 };
 
-/* A browser keeps an id without an event for its next connection. */
+/* By the standard, a client keeps an id without an event for its next connection. */
 static struct message *event_message(const struct gateway *gateway, const struct topic *topic,
                                      const evbus_event *event, const char *id)
 {
@@ -27,6 +27,20 @@ static struct message *event_message(const struct gateway *gateway, const struct
     if (message)
         message->has_id = id != NULL;
     evbus_string_free(line);
+    return message;
+}
+
+/* For clients that forget an id without data. The name hides the message from onmessage. */
+static struct message *event_or_position(const struct gateway *gateway, const struct topic *topic,
+                                         const evbus_event *event, const char *id)
+{
+    if (event)
+        return event_message(gateway, topic, event, id);
+
+    struct message *message =
+        message_print("id: %s\nevent: position\ndata: {\"type\":\"evbus.position\"}\n\n", id);
+    if (message)
+        message->has_id = true;
     return message;
 }
 
@@ -50,7 +64,8 @@ static struct message *reason_message(const char *fields, const char *name, cons
 static void on_joined(struct client *client, struct topic *topic, const char *refusal)
 {
     if (!client->has_id && topic->stream.id[0])
-        client_send_take(client, event_message(client->gateway, topic, NULL, topic->stream.id));
+        client_send_take(client,
+                         client->kind->event(client->gateway, topic, NULL, topic->stream.id));
     if (refusal) {
         client_send_take(client, reason_message("", "refused", refusal));
         return;
@@ -72,6 +87,41 @@ static const struct client_kind sse_kind = {
     .joined = on_joined,
     .keep_alive = keep_alive,
 };
+
+static const struct client_kind positions_kind = {
+    .index = 2,
+    .name = "SSE",
+    .event = event_or_position,
+    .notice = notice_message,
+    .joined = on_joined,
+    .keep_alive = keep_alive,
+};
+
+/* Other browsers say "like Gecko", and a plain fetch() sends no Pragma. */
+static bool is_firefox_event_source(const struct request *request)
+{
+    const char *agent = head_header(request->head, "user-agent");
+    return agent && strstr(agent, "Gecko/") && head_lists(request->head, "pragma", "no-cache") &&
+           sse_is_accepted(request);
+}
+
+/* Many libraries pass named messages on like events, so positions are not the default. */
+static const struct client_kind *kind_for(const struct request *request)
+{
+    static bool has_warned;
+    const char *value = head_parameter(request->head, "positions");
+    if (value && strcmp(value, "yes") == 0)
+        return &positions_kind;
+    if (value && strcmp(value, "no") == 0)
+        return &sse_kind;
+
+    if (value && !has_warned) {
+        fputs("evbus-gateway: /events: the parameter positions is ignored: write yes or no\n",
+              stderr);
+        has_warned = true;
+    }
+    return is_firefox_event_source(request) ? &positions_kind : &sse_kind;
+}
 
 /* Where the client was, from the header or, for a first connection, from the URL. "": nowhere. */
 static bool read_place(struct request *request, char *place, size_t room)
@@ -102,8 +152,8 @@ static bool join(struct client *client, const char *pattern, const char *place)
 /* The connection belongs to a client from now on, and the request is over. */
 static void become_client(struct request *request, const char *pattern, const char *place)
 {
-    struct client *client =
-        client_open(request->gateway, request->connection, &sse_kind, &request->pass.access);
+    struct client *client = client_open(request->gateway, request->connection, kind_for(request),
+                                        &request->pass.access);
     if (!client) {
         request_refuse(request, 503, "out of memory");
         return;

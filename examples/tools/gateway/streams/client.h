@@ -8,7 +8,7 @@
 #include "../core/gateway.h"
 #include "hub.h"
 
-enum { CLIENT_KINDS = 2 };
+enum { CLIENT_KINDS = 3 };
 
 struct client_kind {
     int index; /* below CLIENT_KINDS */
