@@ -42,7 +42,7 @@
     X("/fleet/scheduled/cancel", POST, ADMIN, action_cancel)                                       \
     X("/api/events/publish", POST, PUBLISH, api_publish)                                           \
     X("/api/events/history", GET, HISTORY, api_history)                                            \
-    X("/api/events/trace", GET, HISTORY, trace_serve)                                              \
+    X("/api/events/trace", GET, TRACE, trace_serve)                                                \
     X("/api/events/health", GET, ADMIN, api_bus_health)                                            \
     X("/events", GET, READ, sse_serve)                                                             \
     X("/health", GET, ADMIN, api_health)                                                           \

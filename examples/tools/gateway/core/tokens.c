@@ -1,83 +1,50 @@
-/* tokens.c - the file of tokens, and whether a pattern lies within another one. */
+/* tokens.c - reads the token file, and looks tokens up in it. */
 #include "tokens.h"
+#include "../base/map.h"
 #include "secret_file.h"
+#include "signed_token.h"
 #include <evbus.h>
-#include <openssl/crypto.h>
+#include <openssl/evp.h>
+#include <openssl/sha.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
-enum { TOKEN_LEAST = 16 };
+enum { TOKEN_LEAST = 16, DIGEST_ROOM = 45 };
 
 struct token {
+    struct map_node node; /* first */
     struct token *next;
     struct access access;
+    struct signing_key key; /* with SCOPE_SIGN */
     int line;
-    size_t length, size; /* of the token, and of `text` */
-    char text[];         /* the token and a NUL, then the patterns of `access` */
+    char digest[DIGEST_ROOM]; /* SHA-256, in base64 */
 };
 
 struct tokens {
     struct token *first;
-    struct tokens *previous; /* owned */
+    struct map by_digest; /* so that the time of a lookup reveals nothing about a token */
+    const struct signing_key *keys;
 };
 
 static const struct {
     const char *name;
-    enum scope scope;
-} scopes[] = {{"publish", SCOPE_PUBLISH},
-              {"read", SCOPE_READ},
-              {"history", SCOPE_HISTORY},
-              {"metrics", SCOPE_METRICS},
-              {"admin", SCOPE_ADMIN}};
+    enum scope scope, included;
+} scopes[] = {{"publish", SCOPE_PUBLISH, SCOPE_NONE},  {"read", SCOPE_READ, SCOPE_NONE},
+              {"history", SCOPE_HISTORY, SCOPE_TRACE}, {"metrics", SCOPE_METRICS, SCOPE_NONE},
+              {"admin", SCOPE_ADMIN, SCOPE_METRICS},   {"sign", SCOPE_SIGN, SCOPE_READ}};
 
 enum { SCOPES = sizeof scopes / sizeof scopes[0] };
 
 const char *scope_name(enum scope scope)
 {
     for (size_t i = 0; i < SCOPES; i++)
-        if (scopes[i].scope == scope)
+        if (scopes[i].scope == scope || scopes[i].included == scope)
             return scopes[i].name;
     return "none";
 }
-
-/* ---- patterns ---- */
-
-/* The length of the word at `at`, without its dot. */
-static size_t word_at(const char *at)
-{
-    return strcspn(at, ".");
-}
-
-bool pattern_covers(const char *allowed, const char *wanted)
-{
-    if (strncmp(wanted, "glob:", 5) == 0)
-        return strcmp(allowed, ">") == 0;
-    while (*allowed && *wanted) {
-        size_t a = word_at(allowed), w = word_at(wanted);
-        if (a == 1 && *allowed == '>')
-            return true;
-        if (w == 1 && *wanted == '>')
-            return false;
-        if (!(a == 1 && *allowed == '*') && (a != w || memcmp(allowed, wanted, a) != 0))
-            return false;
-        allowed += a + (allowed[a] == '.');
-        wanted += w + (wanted[w] == '.');
-    }
-    return !*allowed && !*wanted;
-}
-
-bool access_covers(const struct access *access, const char *pattern)
-{
-    for (const char *at = access->patterns; at && *at; at += strlen(at) + 1)
-        if (pattern_covers(at, pattern))
-            return true;
-    return !access->patterns;
-}
-
-/* ---- the file ---- */
 
 struct reader {
     struct tokens *tokens;
@@ -141,12 +108,16 @@ static int read_scopes(struct reader *reader, struct access *access)
         if (!find_scope(word))
             return refuse(reader,
                           "\"%s\" is no scope: after the token, write one or more of "
-                          "publish,read,history,metrics,admin, then a space and the types",
+                          "publish,read,history,metrics,admin,sign, then a space and the types",
                           shown(word));
         access->scopes |= find_scope(word);
     }
-    if (access->scopes & SCOPE_ADMIN)
-        access->scopes |= SCOPE_METRICS;
+    if ((access->scopes & SCOPE_SIGN) && (access->scopes & ~(SCOPE_SIGN | SIGNED_SCOPES)))
+        return refuse(reader, "signed tokens can only read: write sign or sign,history");
+
+    for (size_t i = 0; i < SCOPES; i++)
+        if (access->scopes & scopes[i].scope)
+            access->scopes |= scopes[i].included;
     return 0;
 }
 
@@ -162,8 +133,8 @@ static char *unquote(char *word)
 
 static int check_pattern(const struct reader *reader, const char *pattern, bool is_quoted)
 {
-    /* Files for release 0.3.0 may have "metrics" as a type. */
-    if (!is_quoted && find_scope(pattern) && find_scope(pattern) != SCOPE_METRICS)
+    /* Files for release 0.3.0 may have "metrics" as a type, and those for 0.11.0 "sign". */
+    if (!is_quoted && (find_scope(pattern) & ~(SCOPE_METRICS | SCOPE_SIGN)))
         return refuse(reader,
                       "\"%s\" is a scope among the types: join scopes with commas, or write '%s' "
                       "for a type of that name",
@@ -173,7 +144,7 @@ static int check_pattern(const struct reader *reader, const char *pattern, bool 
                       "\"%s\" looks like a comment or an exclusion: begin a comment with #, or put "
                       "a type of that name in quotes",
                       shown(pattern));
-    if (evbus_pattern_matches(pattern, "") < 0 || strncmp(pattern, "glob:", 5) == 0)
+    if (!pattern_can_be_granted(pattern))
         return refuse(reader,
                       "word %d (\"%s\") is not a type or pattern such as order.created, order.* or "
                       "order.>; a comment begins with a space and #",
@@ -202,14 +173,45 @@ static bool is_within(const struct access *one, const struct access *other)
     return (one->scopes & ~other->scopes) == 0;
 }
 
-static int check_repeated(const struct reader *reader, const struct token *token)
+static int check_repeated(const struct reader *reader, const struct token *token,
+                          const struct token *other)
 {
-    for (const struct token *other = token->next; other; other = other->next)
-        if (strcmp(other->text, token->text) == 0 && !(is_within(&token->access, &other->access) &&
-                                                       is_within(&other->access, &token->access)))
-            return refuse(reader, "line %d grants something else to the same token: keep one line",
-                          other->line);
+    if (is_within(&token->access, &other->access) && is_within(&other->access, &token->access))
+        return 0;
+    return refuse(reader, "line %d grants something else to the same token: keep one line",
+                  other->line);
+}
+
+static bool make_digest(const char *text, char digest[DIGEST_ROOM])
+{
+    unsigned char bytes[SHA256_DIGEST_LENGTH];
+    return SHA256((const unsigned char *)text, strlen(text), bytes) &&
+           EVP_EncodeBlock((unsigned char *)digest, bytes, sizeof bytes) > 0;
+}
+
+static int add_key(const struct reader *reader, struct token *token)
+{
+    if (strlen(token->access.token) < SIGNING_KEY_MIN)
+        return refuse(reader, "a key needs %d characters or more: try \"openssl rand -hex 32\"",
+                      SIGNING_KEY_MIN);
+
+    token->key = (struct signing_key){reader->tokens->keys, &token->access};
+    reader->tokens->keys = &token->key;
     return 0;
+}
+
+static int index_token(const struct reader *reader, struct token *token)
+{
+    struct map *map = &reader->tokens->by_digest;
+    if (!make_digest(token->access.token, token->digest))
+        return refuse(reader, "OpenSSL cannot compute SHA-256: check its configuration");
+
+    const struct token *other = (struct token *)map_find(map, token->digest);
+    if (other)
+        return check_repeated(reader, token, other);
+    if (map_add(map, &token->node, token->digest) != 0)
+        return refuse(reader, "out of memory");
+    return token->access.scopes & SCOPE_SIGN ? add_key(reader, token) : 0;
 }
 
 /* Release 0.2.0 read a comment as types, and so did not let its token cover all. The comment is not
@@ -228,31 +230,31 @@ static int read_line(char *line, int number, void *user)
     size_t whole = strlen(line);
     *reader = (struct reader){reader->tokens, reader->path, number, 0, evb_line_uncomment(line)};
     bool has_comment = strlen(reader->rest) < whole;
-    size_t size = strlen(reader->rest) + 3;
     const char *text = next_word(reader, NULL);
     if (strlen(text) < TOKEN_LEAST)
         return refuse(reader, "a token needs %d characters or more: try \"openssl rand -hex 32\"",
                       TOKEN_LEAST);
-    struct token *token = calloc(1, sizeof *token + size);
+
+    struct token *token = calloc(1, sizeof *token);
     if (!token)
         return refuse(reader, "out of memory");
     token->next = reader->tokens->first;
     reader->tokens->first = token;
     token->line = number;
-    token->length = strlen(text);
-    token->size = size;
-    token->access.token = token->text;
-    char *patterns = stpcpy(token->text, text) + 1;
+    char *patterns = access_init(&token->access, text, strlen(reader->rest) + 2);
+    if (!patterns)
+        return refuse(reader, "out of memory");
+
     int error = read_scopes(reader, &token->access);
     if (!error)
         error = read_patterns(reader, patterns);
     token->access.patterns = *patterns ? patterns : NULL;
     if (!error && has_comment && !*patterns)
         warn_of_comment(reader);
-    return error ? error : check_repeated(reader, token);
+    return error ? error : index_token(reader, token);
 }
 
-struct tokens *tokens_load(const char *path, struct tokens *previous)
+struct tokens *tokens_load(const char *path)
 {
     struct reader reader = {.tokens = calloc(1, sizeof *reader.tokens), .path = path};
     if (!reader.tokens) {
@@ -267,37 +269,40 @@ struct tokens *tokens_load(const char *path, struct tokens *previous)
         tokens_free(reader.tokens);
         return NULL;
     }
-    reader.tokens->previous = previous;
     return reader.tokens;
 }
 
 void tokens_free(struct tokens *tokens)
 {
-    if (tokens && tokens->previous)
-        tokens_free(tokens->previous);
-    for (struct token *token = tokens ? tokens->first : NULL, *next; token; token = next) {
+    if (!tokens)
+        return;
+    for (struct token *token = tokens->first, *next; token; token = next) {
         next = token->next;
-        OPENSSL_cleanse(token->text, token->size);
+        access_fini(&token->access);
         free(token);
     }
+    map_fini(&tokens->by_digest);
     free(tokens);
 }
 
-/* Takes the same time wherever the first difference is. */
-static bool is_same(const struct token *token, const char *text, size_t length)
+const char *tokens_check(const struct tokens *tokens, const char *text, struct access *access)
 {
-    bool is_as_long = token->length == length;
-    const char *other = is_as_long ? text : token->text;
-    return CRYPTO_memcmp(token->text, other, token->length) == 0 && is_as_long;
-}
+    char digest[DIGEST_ROOM];
+    if (!make_digest(text, digest))
+        return "out of memory";
 
-bool tokens_find(const struct tokens *tokens, const char *text, struct access *access)
-{
-    const struct token *found = NULL;
-    for (const struct token *token = tokens->first; token; token = token->next)
-        if (is_same(token, text, strlen(text)))
-            found = token;
-    if (found)
-        *access = found->access;
-    return found;
+    const struct token *found = (struct token *)map_find(&tokens->by_digest, digest);
+    if (found && (found->access.scopes & SCOPE_SIGN))
+        return "this is a key: keep it on your server, and send a token that is signed with it";
+    if (found) {
+        access_set(access, &found->access);
+        return NULL;
+    }
+
+    if (!signed_token_has_three_parts(text))
+        return "the token is not known: look into the file given with --tokens";
+    if (!tokens->keys)
+        return "the token is not known, and the file given with --tokens has no line \"KEY sign\" "
+               "to check a signature";
+    return signed_token_check(text, tokens->keys, access_clock_ms(), access);
 }

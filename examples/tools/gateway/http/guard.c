@@ -91,14 +91,45 @@ static bool is_from_here(const struct gateway *gateway, const struct head *head,
 }
 
 /* From the header, or from the URL, because browsers cannot add headers to WebSocket and event
- * streams. A very long header is for another recipient, such as a login proxy. "": none. NULL: it
- * is ambiguous. */
+ * streams. Beside a token in the URL, a very long header is for another recipient, such as a login
+ * proxy. "": none. NULL: it is ambiguous. */
 static const char *token_of(const struct head *head)
 {
     const char *header = head_header(head, "authorization");
-    if (header && strlen(header) <= AUTHORIZATION_MAX && strncasecmp(header, "Bearer ", 7) == 0)
+    const char *parameter = head_parameter(head, "access_token");
+    if (header && (!parameter || strlen(header) <= AUTHORIZATION_MAX) &&
+        strncasecmp(header, "Bearer ", 7) == 0)
         return head_count(head, "authorization") > 1 ? NULL : header + 7 + strspn(header + 7, " ");
-    return or_empty(head_parameter(head, "access_token"));
+    return or_empty(parameter);
+}
+
+/* NULL, or why the request has no valid token. */
+static const char *authenticate(const struct tokens *tokens, const struct head *head,
+                                struct access *access)
+{
+    const char *token = token_of(head);
+    if (!token)
+        return "the Authorization header is repeated: send it once";
+    if (!token[0])
+        return "a token is needed: send \"Authorization: Bearer TOKEN\", or add access_token=TOKEN "
+               "to the URL";
+    return tokens_check(tokens, token, access);
+}
+
+static void explain_missing_scope(struct pass *pass, enum scope scope)
+{
+    if (!access_is_signed(&pass->access))
+        snprintf(pass->refusal, sizeof pass->refusal,
+                 "the token lacks the scope \"%s\": add it in the file given with --tokens",
+                 scope_name(scope));
+    else if (scope == SCOPE_HISTORY)
+        snprintf(pass->refusal, sizeof pass->refusal,
+                 "the token's key lacks the scope \"history\": write sign,history in the file "
+                 "given with --tokens");
+    else
+        snprintf(pass->refusal, sizeof pass->refusal,
+                 "a signed token cannot use this route: use a static token with the scope \"%s\"",
+                 scope_name(scope));
 }
 
 int guard_check(const struct gateway *gateway, const struct head *head, enum scope scope,
@@ -113,26 +144,14 @@ int guard_check(const struct gateway *gateway, const struct head *head, enum sco
     if (!gateway->tokens)
         return 0;
 
-    const char *token = token_of(head);
-    if (!token) {
-        snprintf(pass->refusal, sizeof pass->refusal,
-                 "the Authorization header is repeated: send it once");
-        return 401;
-    }
-    bool is_known = tokens_find(gateway->tokens, token, &pass->access);
-    bool is_missing = !token[0];
-    if (!is_known) {
-        snprintf(pass->refusal, sizeof pass->refusal,
-                 is_missing ? "a token is needed: send \"Authorization: Bearer TOKEN\", or add "
-                              "access_token=TOKEN to the URL"
-                            : "the token is not known: look into the file given with --tokens");
+    const char *why = authenticate(gateway->tokens, head, &pass->access);
+    if (why) {
+        snprintf(pass->refusal, sizeof pass->refusal, "%s", why);
         return 401;
     }
     if (pass->access.scopes & scope)
         return 0;
-    snprintf(pass->refusal, sizeof pass->refusal,
-             "the token lacks the scope \"%s\": add it in the file given with --tokens",
-             scope_name(scope));
+    explain_missing_scope(pass, scope);
     return 403;
 }
 
@@ -153,30 +172,70 @@ const char *guard_pattern(const struct access *access, const char *pattern, char
     return why;
 }
 
+const char *guard_subscription(const struct access *access, enum topic_kind kind, const char *name,
+                               char *why, size_t room)
+{
+    if (kind != TOPIC_TASK)
+        return guard_pattern(access, kind == TOPIC_GENERAL ? "general_updates" : name, why, room);
+    if (access_names_task(access, name) || !guard_pattern(access, "task_updates", why, room))
+        return NULL;
+
+    if (access_is_signed(access))
+        snprintf(why, room, "the token does not cover the task %s: add it to \"tasks\"", name);
+    return why;
+}
+
 static bool may_go_on(const struct client *client, const struct access *access)
 {
     char why[REFUSAL_ROOM];
     for (const struct interest *at = client->interests; at; at = at->next_of_client) {
-        const struct topic *source = at->topic->source ? at->topic->source : at->topic;
-        if (guard_pattern(access, topic_name(source), why, sizeof why))
+        if (guard_subscription(access, at->topic->kind, topic_name(at->topic), why, sizeof why))
             return false;
     }
     return access->scopes & SCOPE_READ;
 }
 
+const char *guard_replace_token(struct client *client, const char *token)
+{
+    if (!access_is_signed(&client->access))
+        return "only a signed token can be renewed: connect again with the new token";
+    if (!token)
+        return "the message needs the new \"token\" as a string";
+
+    struct access access = {0};
+    const char *why = tokens_check(client->gateway->tokens, token, &access);
+    if (!why && !access_is_signed(&access))
+        why = "the new token must be signed too";
+    if (!why && !may_go_on(client, &access))
+        why = "the new token does not cover all subscriptions: unsubscribe first, or connect again";
+    if (!why)
+        access_set(&client->access, &access);
+    access_fini(&access);
+    return why;
+}
+
+static void recheck_token(struct client *client)
+{
+    struct access access = {0};
+    const char *why = tokens_check(client->gateway->tokens, client->access.token, &access);
+    client_close_if_expired(client);
+    if (!why && may_go_on(client, &access))
+        access_set(&client->access, &access);
+    else
+        client_close(client, "its token has changed");
+    access_fini(&access);
+}
+
 void guard_renew(struct gateway *gateway)
 {
-    struct access access;
-    struct tokens *tokens = tokens_load(gateway->settings.tokens, gateway->tokens);
+    struct tokens *tokens = tokens_load(gateway->settings.tokens);
     if (!tokens) {
         fprintf(stderr, "evbus-gateway: the tokens stay as they were: %s\n", evbus_last_error());
         return;
     }
+
+    tokens_free(gateway->tokens);
     gateway->tokens = tokens;
-    LIST_EACH(struct client, client, &gateway->clients, link) {
-        if (tokens_find(tokens, client->access.token, &access) && may_go_on(client, &access))
-            client->access = access;
-        else
-            client_close(client, "its token has changed");
-    }
+    LIST_EACH(struct client, client, &gateway->clients, link)
+        recheck_token(client);
 }

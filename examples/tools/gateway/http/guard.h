@@ -5,11 +5,12 @@
 #ifndef GATEWAY_GUARD_H
 #define GATEWAY_GUARD_H
 #include "../core/gateway.h"
+#include "../streams/hub.h"
 
 enum { ORIGIN_ROOM = 256, REFUSAL_ROOM = 512 };
 
 struct pass {
-    struct access access;
+    struct access access;     /* owned */
     char origin[ORIGIN_ROOM]; /* of another page that may read the answer; "": none */
     char refusal[REFUSAL_ROOM];
 };
@@ -19,6 +20,11 @@ int guard_check(const struct gateway *gateway, const struct head *head, enum sco
                 struct pass *pass);
 /* NULL: events of this pattern (or type) are allowed; else the reason, in `why`. */
 const char *guard_pattern(const struct access *access, const char *pattern, char *why, size_t room);
+/* The same for a subscription, whose `name` is a pattern or the id of a task. */
+const char *guard_subscription(const struct access *access, enum topic_kind kind, const char *name,
+                               char *why, size_t room);
+/* Gives a client a new signed token, which may be NULL. Returns NULL, or why the old one stays. */
+const char *guard_replace_token(struct client *client, const char *token);
 /* Reads the file of tokens again. Clients whose token no longer covers what they get are closed. */
 void guard_renew(struct gateway *gateway);
 

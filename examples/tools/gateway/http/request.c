@@ -1,5 +1,6 @@
 /* request.c - reads the parameters of a request, and builds its response. */
 #include "request.h"
+#include "../core/redact.h"
 #include "parameters.h"
 #include <stdarg.h>
 #include <stdio.h>
@@ -54,6 +55,7 @@ void request_refuse_error(struct request *request, int error, const char *messag
     for (size_t i = 0; i < sizeof statuses / sizeof statuses[0]; i++)
         if (statuses[i].error == error)
             status = statuses[i].status;
+    message = redact_error(&request->pass.access, error, message);
 
     /* In a URL, this advice of the library would lead to a repeated parameter. */
     const char *advice = strstr(message, "give each pattern separately");
@@ -176,6 +178,8 @@ void request_free(struct request *request)
         request->job->owner = NULL;
     message_unref(request->answer);
     text_fini(&request->body);
+    search_slot_unref(request->search_slot);
+    access_fini(&request->pass.access);
     free(request);
 }
 

@@ -6,6 +6,7 @@
 #include "../base/message.h"
 #include "../base/text.h"
 #include "../core/gateway.h"
+#include "../core/search_slot.h"
 #include "../streams/client.h"
 #include "guard.h"
 
@@ -32,7 +33,8 @@ struct request {
     bool delays_shutdown;
     struct job *job; /* borrowed: what it waits for */
     void (*overdue)(struct request *request);
-    int64_t query_pages; /* that statistic at the last check of a search */
+    int64_t query_pages;             /* that statistic at the last check of a search */
+    struct search_slot *search_slot; /* a reference, or NULL */
     /* the answer */
     int status; /* 0: none yet */
     const char *type;

@@ -322,11 +322,14 @@ static struct message *history_message(struct request *request, const struct sea
     time_text(now, sizeof now);
     fputs("{\"events\":[", out);
     print_events(out, list, request->gateway->settings.config, &count);
-    json_t *metadata = json_pack("{s:i, s:i, s:s, s:s, s:s, s:b, s:b}", "totalReturned", count,
+    bool is_truncated = count < evbus_list_count(list);
+    /* To be certain, a search for one more event might have to read the whole history. */
+    bool may_have_more = is_truncated || count == search->limit;
+    json_t *metadata = json_pack("{s:i, s:i, s:s, s:s, s:s, s:b, s:b, s:b}", "totalReturned", count,
                                  "limit", search->limit, "source", search->source, "timestamp", now,
                                  "eventBusMode", mode_name(request->gateway->bus), "redisAvailable",
-                                 bus_is_connected(request->gateway->bus), "truncated",
-                                 count < evbus_list_count(list));
+                                 bus_is_connected(request->gateway->bus), "truncated", is_truncated,
+                                 "more", may_have_more);
     if (search->type[0])
         json_object_set_new(metadata, "eventType", json_string(search->type));
     if (!bus_is_connected(request->gateway->bus))
@@ -350,6 +353,7 @@ static void on_history(struct job *job)
         request_refuse_error(request, job->error, job->reason);
     else if (request && read_search(request, &search))
         request_answer_take(request, 200, history_message(request, &search, job->list));
+    search_slot_unref(job->state);
     job_free(job);
 }
 
@@ -382,15 +386,25 @@ static char *search_query(const struct search *search)
     return NULL;
 }
 
+/* False: refused. */
+static bool admit_search(struct request *request)
+{
+    const char *why = NULL;
+    if (gateway_is_busy(request->gateway))
+        why = "too many queries are waiting for the history: try again";
+    else if (access_is_signed(&request->pass.access))
+        why = search_slot_reserve(&request->pass.access, &request->search_slot);
+
+    if (why)
+        request_refuse(request, 429, "%s", why);
+    return !why;
+}
+
 void api_history(struct request *request)
 {
     struct search search;
-    if (!read_search(request, &search))
+    if (!read_search(request, &search) || !admit_search(request))
         return;
-    if (gateway_is_busy(request->gateway)) {
-        request_refuse(request, 429, "too many queries are waiting for the history: try again");
-        return;
-    }
     /* While Redis is away, this process may still know something. */
     bool is_away = strcmp(search.source, "both") == 0 && !bus_is_connected(request->gateway->bus);
     if (is_away) {
@@ -404,10 +418,12 @@ void api_history(struct request *request)
     }
     struct job *job = gateway_ask_history(request->gateway, query, request, on_history);
     free(query);
-    if (job)
-        request_wait_for_search(request, job);
-    else
+    if (!job) {
         request_refuse_error(request, evbus_last_code(), evbus_last_error());
+        return;
+    }
+    job->state = search_slot_ref(request->search_slot);
+    request_wait_for_search(request, job);
 }
 
 static void on_groups(struct job *job)

@@ -2,10 +2,11 @@
  * websocket.c - messages of WebSocket clients.
  *
  * A client sends {"type":"subscribe","task_id":ID} or {"type":"subscribe","pattern":PATTERN}, the
- * same with "unsubscribe", and {"type":"ping"}.
+ * same with "unsubscribe", {"type":"token","token":TOKEN} and {"type":"ping"}.
  */
 #include "websocket.h"
 #include "../base/member.h"
+#include "../core/redact.h"
 #include "../http/guard.h"
 #include "api.h"
 #include <stdio.h>
@@ -167,8 +168,7 @@ static void on_subscribe(struct client *client, const json_t *message)
     int most = client->gateway->settings.subscriptions;
     if (!subject_of(client, message, &kind, name, sizeof name))
         return;
-    const char *type = kind == TOPIC_TASK ? "task_updates" : name;
-    if (guard_pattern(&client->access, type, why, sizeof why)) {
+    if (guard_subscription(&client->access, kind, name, why, sizeof why)) {
         send_error(client, why);
     } else if (client->interest_count >= most) {
         snprintf(why, sizeof why,
@@ -177,7 +177,7 @@ static void on_subscribe(struct client *client, const json_t *message)
                  most);
         send_error(client, why);
     } else if (!hub_join(client->gateway->hub, client, kind, name, NULL)) {
-        send_error(client, evbus_last_error());
+        send_error(client, redact_error(&client->access, evbus_last_code(), evbus_last_error()));
     }
 }
 
@@ -192,6 +192,17 @@ static void on_unsubscribe(struct client *client, const json_t *message)
                                      kind == TOPIC_TASK ? "task_id" : "pattern", name));
 }
 
+static void on_token(struct client *client, const json_t *message)
+{
+    const char *token = json_string_value(json_object_get(message, "token"));
+    const char *why = guard_replace_token(client, token);
+    if (why)
+        send_error(client, why);
+    else
+        send_json_take(client, json_pack("{s:s, s:I}", "type", "token", "exp",
+                                         (json_int_t)(client->access.expires_ms / 1000)));
+}
+
 static void on_ping(struct client *client, const json_t *message)
 {
     char now[40];
@@ -203,7 +214,10 @@ static void on_ping(struct client *client, const json_t *message)
 static const struct {
     const char *type;
     void (*take)(struct client *client, const json_t *message);
-} commands[] = {{"subscribe", on_subscribe}, {"unsubscribe", on_unsubscribe}, {"ping", on_ping}};
+} commands[] = {{"subscribe", on_subscribe},
+                {"unsubscribe", on_unsubscribe},
+                {"token", on_token},
+                {"ping", on_ping}};
 
 void websocket_receive(struct client *client, const char *text, size_t length)
 {
@@ -219,7 +233,7 @@ void websocket_receive(struct client *client, const char *text, size_t length)
     } else {
         snprintf(why, sizeof why,
                  "%s%s%s: send an object with the type \"subscribe\", "
-                 "\"unsubscribe\" or \"ping\"",
+                 "\"unsubscribe\", \"token\" or \"ping\"",
                  message ? "" : "the message is not JSON (",
                  message ? "the type is none that the gateway knows" : error.text,
                  message ? "" : ")");

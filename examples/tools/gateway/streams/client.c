@@ -5,6 +5,7 @@
  * all, so a queue may exceed its limits for a short time while its client keeps reading.
  */
 #include "client.h"
+#include "../core/redact.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -59,7 +60,7 @@ struct client *client_open(struct gateway *gateway, struct connection *connectio
     client->kind = kind;
     client->gateway = gateway;
     client->connection = connection;
-    client->access = *access;
+    access_set(&client->access, access);
     list_prepend(&gateway->clients, &client->link);
     client->capacity = gateway->settings.queue_events;
     client->number = ++gateway->figures.clients_accepted;
@@ -111,6 +112,7 @@ void client_free(struct client *client)
     list_remove(&client->link);
     list_remove(&client->turn);
     list_remove(&client->backlog);
+    access_fini(&client->access);
     free(client->ring);
     free(client);
 }
@@ -185,7 +187,7 @@ static bool make_room(struct client *client, struct message *message)
            trim(client, message);
 }
 
-void client_send(struct client *client, struct message *message)
+static void enqueue(struct client *client, struct message *message)
 {
     if (!message && !client->closing) {
         client->closing = "out of memory";
@@ -205,10 +207,31 @@ void client_send(struct client *client, struct message *message)
     connection_want_write(client->connection);
 }
 
+void client_send(struct client *client, struct message *message)
+{
+    client_close_if_expired(client);
+    enqueue(client, message);
+}
+
 void client_send_take(struct client *client, struct message *message)
 {
     client_send(client, message);
     message_unref(message);
+}
+
+void client_send_gap(struct client *client, const char *json)
+{
+    char *redacted = NULL;
+    if (access_is_signed(&client->access))
+        json = redacted = redact_gap(&client->access, json);
+    client_send_take(client, json ? client->kind->notice("gap", json) : NULL);
+    free(redacted);
+}
+
+void client_close_if_expired(struct client *client)
+{
+    if (access_has_expired(&client->access))
+        client_close(client, "its token has expired");
 }
 
 void client_close(struct client *client, const char *why)
@@ -217,7 +240,9 @@ void client_close(struct client *client, const char *why)
     if (client->closing)
         return;
     snprintf(json, sizeof json, "{\"reason\":\"%s\"}", why);
-    client_send_take(client, client->kind->notice("closing", json));
+    struct message *notice = client->kind->notice("closing", json);
+    enqueue(client, notice);
+    message_unref(notice);
     if (!client->closing)
         client->closing = why;
     connection_want_write(client->connection);
@@ -288,8 +313,10 @@ void clients_check(struct gateway *gateway)
         check_backlog(CONTAINER_OF(at, struct client, backlog), &gateway->settings, now);
     }
     turn = (turn + 1) % KEEP_ALIVE_S;
-    LIST_EACH(struct client, client, &turns[turn], turn)
+    LIST_EACH(struct client, client, &turns[turn], turn) {
+        client_close_if_expired(client);
         client->kind->keep_alive(client);
+    }
 }
 
 void clients_close_all(struct gateway *gateway, const char *why)

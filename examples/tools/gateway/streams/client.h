@@ -29,7 +29,7 @@ struct client {
     const struct client_kind *kind;
     struct gateway *gateway;
     struct connection *connection;
-    struct access access;
+    struct access access;       /* owned; a reload or a renewal replaces it */
     uint64_t number;            /* in the log */
     struct link link;           /* among all */
     struct link turn;           /* among those whose keep_alive() is due in the same second */
@@ -60,6 +60,9 @@ void client_log(const struct client *client, const char *what, const char *subje
 /* A message of NULL, for which there was no memory, disconnects the client. */
 void client_send(struct client *client, struct message *message);      /* borrows */
 void client_send_take(struct client *client, struct message *message); /* owns */
+/* Sends the data of evbus.gap, as far as the client's token may see it. */
+void client_send_gap(struct client *client, const char *json);
+void client_close_if_expired(struct client *client); /* client_send() does this first */
 /* Says why, and closes the connection as soon as what waits has been written. */
 void client_close(struct client *client, const char *why);
 void client_cut(struct client *client);            /* now: what was written may never arrive */

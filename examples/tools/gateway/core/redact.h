@@ -1,0 +1,15 @@
+/*
+ * redact.h - keeps the library's messages from the holders of signed tokens, who are an
+ * application's end users. Those messages can name servers, ACL rules and other users' types.
+ * Loop only.
+ */
+#ifndef GATEWAY_REDACT_H
+#define GATEWAY_REDACT_H
+#include "access.h"
+
+/* Returns `message`, which belongs to the code `error`, or logs it and returns a constant. */
+const char *redact_error(const struct access *access, int error, const char *message);
+/* The data of evbus.gap for a signed token. The caller frees it. NULL: no memory. */
+char *redact_gap(const struct access *access, const char *json);
+
+#endif
