@@ -70,8 +70,8 @@ refuses_without_tokens() {
     responds 403 --tokens "$url" && responds 403 --tokens "$url" -H 'Host: localhost'
 }
 
-log_has_no_token() {
-    until_true grep /bus/events "$work/evbus.log" && ! grep $token "$work/evbus.log"
+logs_have_no_token() {
+    until_true grep '/bus/events" 200 .* 502$' "$work/evbus.log" && ! grep $token "$work"/*.log
 }
 
 idle_stream_is_kept_alive() { # within 30 s, half of the read timeout of nginx
@@ -87,6 +87,8 @@ cat >"$work/nginx.conf" <<END
 daemon off;
 master_process off;
 pid nginx.pid;
+error_log stderr;
+error_log error.log;
 events {}
 http {
     access_log off;
@@ -124,6 +126,7 @@ for name in example bare; do
     check "$name: other origins are refused" responds 403 --origin "$url/stats" -H 'Origin: https://elsewhere.example'
 done
 check 'example: the dashboard may publish' publishes "$example_url" a 1 -H "Origin: ${example_url%/bus}"
+check 'example: HTTP/2' responds 200 'HTTP/2 200' "$example_url/health/live" -i
 check 'example: /bus redirects to /bus/' responds 301 /bus/ "$example_url" -I
 check 'example: WebSocket' receives ws 'HTTP/1.1 101' "$example_url" general_updates -v --http1.1 \
     "$example_url/ws/tasks?access_token=$token" -H "Origin: ${example_url%/bus}" -H 'Connection: Upgrade' \
@@ -136,7 +139,7 @@ check 'example: without the gateway, EventSource is asked to retry' responds 200
 check 'example: without the gateway, other clients of a stream get an error' responds 502 '' "$down/events"
 check 'example: without the gateway, publishing fails' responds 502 '' "$down/api/events/publish" -d '{}' \
     -H 'Accept: text/event-stream'
-check 'example: the access log has no token' log_has_no_token
+check 'example: the logs show the outage, but no token' logs_have_no_token
 check 'bare: the WebSocket error names the remedy' responds 426 'Upgrade header' "$bare_url/ws" -H 'Upgrade: websocket'
 check 'bare: an idle stream carries comments' idle_stream_is_kept_alive
 summary

@@ -837,11 +837,11 @@ const asksNoOtherHost = () => equal([...hosts], [`127.0.0.1:${port}`]);
 
 // ---- all ----
 
-// nginx with examples/deploy/nginx.conf, without TLS.
+// nginx with examples/deploy/nginx.conf, without TLS and therefore without HTTP/2.
 async function startNginx(front, back) {
     const site = readFileSync('examples/deploy/nginx.conf', 'utf8').replace(/^ *ssl_.*/gm, '')
-        .replace('443 ssl', `127.0.0.1:${front}`).replace('127.0.0.1:8080', `127.0.0.1:${back}`)
-        .replace('Host bus.example.com', `Host 127.0.0.1:${front}`).replace('/var/log/nginx', folder);
+        .replace('443 ssl http2', `127.0.0.1:${front}`).replace('127.0.0.1:8080', `127.0.0.1:${back}`)
+        .replace('Host bus.example.com', `Host 127.0.0.1:${front}`).replaceAll('/var/log/nginx', folder);
     const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path temp;`);
     writeFileSync(join(folder, 'nginx.conf'),
         `daemon off; master_process off; pid nginx.pid; events {}
