@@ -12,7 +12,6 @@ BuildRequires:  pkgconfig(hiredis) >= 0.14
 BuildRequires:  pkgconfig(jansson)
 BuildRequires:  pkgconfig(libevent)
 BuildRequires:  pkgconfig(libllhttp) >= 9.1
-BuildRequires:  pkgconfig(libwslay)
 BuildRequires:  pkgconfig(lua-5.1)
 BuildRequires:  pkgconfig(openssl) >= 3
 

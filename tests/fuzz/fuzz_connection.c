@@ -1,8 +1,8 @@
 /* fuzz_connection.c - any input on a connection of the gateway. The handlers see the same requests
  * and messages however it is split, and the connection ends with its input. */
 #include "../../examples/tools/gateway/transport/connection.h"
-#include "../../examples/tools/gateway/transport/frames.h"
 #include "../../examples/tools/gateway/transport/loop.h"
+#include "../../examples/tools/gateway/transport/wire.h"
 #include "fuzz/fuzz.h"
 #include <signal.h>
 #include <sys/socket.h>
@@ -112,7 +112,7 @@ static void set_up(void)
     static const struct server_options options = {
         .slow_ms = 60000, .linger_bytes = 100, .requests = &requests, .clients = &clients};
     signal(SIGPIPE, SIG_IGN);
-    REQUIRE(loop_open() && frames_init());
+    REQUIRE(loop_open());
     connections_init(&options, on_closed);
 }
 

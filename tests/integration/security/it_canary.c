@@ -170,7 +170,7 @@ static bool skips_without_gateway(void)
 {
     if (access(program_built("evbus-gateway"), X_OK) == 0)
         return false;
-    suite_skip("the gateway needs wslay and an HTTP parser");
+    suite_skip("the gateway needs an HTTP parser");
     return true;
 }
 

@@ -9,12 +9,8 @@ struct frames {
     void (*on_message)(struct client *client, const char *text, size_t length);
     struct reader *reader; /* owned; NULL between messages */
     size_t reply_bytes;    /* of pongs, since the owner reset it */
-    bool has_sent_close;
-    bool has_ended; /* the client has closed it, or sent something invalid */
+    bool has_sent_close;   /* then nothing more is read or written */
 };
-
-bool frames_init(void);
-void frames_fini(void);
 
 void frames_accept(struct frames *frames, const struct head *head); /* the handshake */
 void frames_free(struct frames *frames);
