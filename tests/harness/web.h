@@ -14,6 +14,7 @@ struct web {
     char *message; /* owned: the last one heard */
 };
 
+int web_dial(int port); /* a socket with a small receive window, connected to 127.0.0.1 */
 /* GET with these header lines, each with its \r\n; 127.0.0.1. */
 struct web *web_get(int port, const char *path, const char *headers);
 /* The same with any method, and a body unless that is NULL. */
