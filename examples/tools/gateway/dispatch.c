@@ -30,6 +30,13 @@ static const struct route *find_route(const char *path)
     return NULL;
 }
 
+static void refuse_method(struct request *request, const struct route *route)
+{
+    bool is_get = route->method == METHOD_GET;
+    request->allow = is_get ? "GET, HEAD, OPTIONS" : "POST, OPTIONS";
+    request_refuse(request, 405, "%s takes %s only", route->path, is_get ? "GET" : "POST");
+}
+
 /* A preflight has no token. From an allowed origin it succeeds for any path, so that the page can
  * read the error of the request that follows. */
 static void admit(struct request *request, const char *path)
@@ -53,8 +60,7 @@ static void admit(struct request *request, const char *path)
         request_refuse(request, 404,
                        "there is no %.200s here: evbus-gateway(1) lists all addresses", path);
     else if (method != route->method && !is_preflight)
-        request_refuse(request, 405, "%s takes %s only", path,
-                       route->method == METHOD_GET ? "GET" : "POST");
+        refuse_method(request, route);
     else if (status != 0)
         request_refuse(request, status, "%s", request->pass.refusal);
     else if (request->gateway->ending && route->scope != SCOPE_NONE)

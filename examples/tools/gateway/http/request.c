@@ -128,6 +128,8 @@ static void add_special(struct response *response, const struct request *request
         add_header(response, "x-accel-buffering", "no");
     if (request->status == 401)
         add_header(response, "www-authenticate", "Bearer");
+    if (request->allow)
+        add_header(response, "allow", request->allow);
     if (request->status == 429 || request->status == 503)
         add_header(response, "retry-after", RETRY_S);
     if (request->policy)

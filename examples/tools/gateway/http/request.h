@@ -39,6 +39,7 @@ struct request {
     int status; /* 0: none yet */
     const char *type;
     const char *policy;     /* what a page may load (Content-Security-Policy); NULL: no page */
+    const char *allow;      /* with status 405: the methods of the route */
     struct message *answer; /* owned; NULL: empty */
     bool ends;              /* the connection, too */
     bool is_stream;         /* it has no length */

@@ -14,7 +14,7 @@
 
 #define BLANKS " \t"
 
-enum { CHUNK_DIGITS_MAX = 16 };
+enum { CHUNK_DIGITS_MAX = 16, REQUEST_LINE_WORDS = 3 };
 
 static const struct refusal no_memory = {503, "out of memory"};
 
@@ -58,6 +58,33 @@ static void normalize_request_line(struct text *line)
         capitalize_word(version + 1);
 }
 
+static int count_words(const char *text)
+{
+    int count = 0;
+    for (; *(text += strspn(text, " ")); text += strcspn(text, " "))
+        count++;
+    return count;
+}
+
+/* The parsers miss an option of the Connection header that a tab follows. */
+static void replace_tabs(char *text)
+{
+    while ((text = strchr(text, '\t')) != NULL)
+        *text = ' ';
+}
+
+/* Chunk extensions may have blanks (RFC 9112, section 7.1.1), which the parsers refuse. Nothing reads
+ * their values, but an escaped blank must stay, or its backslash would escape the closing quote. */
+static void remove_blanks(struct text *line)
+{
+    size_t kept = 0;
+    for (const char *at = line->bytes; *at; at++)
+        if (!strchr(BLANKS, *at) || (kept > 0 && line->bytes[kept - 1] == '\\'))
+            line->bytes[kept++] = *at;
+    line->bytes[kept] = '\0';
+    line->length = kept;
+}
+
 static bool is_token(const char *text, size_t length)
 {
     for (size_t i = 0; i < length; i++)
@@ -85,6 +112,8 @@ static const char *check_field(struct lines *lines)
     lines->is_suspect |= !is_valid;
     lines->is_ready = is_valid && lines->kind == LINE_HEADER && !misleads_parser(line);
     trim_end(&lines->line, BLANKS);
+    if (begins_with(line, "connection:"))
+        replace_tabs(lines->line.bytes);
     return NULL;
 }
 
@@ -95,10 +124,11 @@ static const char *check_chunk_line(struct lines *lines)
     size_t digits = strspn(line, "0123456789abcdefABCDEF");
     if (lines->kind == LINE_CHUNK_END && *line)
         return "a chunk is longer than its size says";
-    if (line[digits] && line[digits] != ';')
+    if (line[digits] && line[digits + strspn(line + digits, BLANKS)] != ';')
         return "the size of a chunk must be a hexadecimal number";
 
     lines->counted -= (digits < CHUNK_DIGITS_MAX ? digits : CHUNK_DIGITS_MAX) + strlen("\r\n");
+    remove_blanks(&lines->line);
     return NULL;
 }
 
@@ -115,6 +145,8 @@ static const char *check_line(struct lines *lines)
     case LINE_REQUEST:
         normalize_request_line(line);
         lines->is_ready = line->length > 0;
+        if (count_words(line->bytes) > REQUEST_LINE_WORDS)
+            return "the request line is malformed: write a space in the URL as %20";
         return NULL;
     case LINE_HEADER:
     case LINE_TRAILER:
