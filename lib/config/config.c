@@ -21,19 +21,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#define MASK "****"
-
 enum { WARNING_MAX = 700 }; /* a warning that lists settings stops growing at this length */
-
-struct row {
-    struct evb_option option; /* its `out` is not used */
-    const char *def, *aliases, *help;
-    bool secret;
-};
 
 #define X(id, key, kind, choices, min, max, def, secret, aliases, help)                            \
     {{key, EVB_VALUE_##kind, choices, min, max, NULL}, def, aliases, help, secret},
-static const struct row rows[] = {
+const struct row evb_config_rows[] = {
 #include "config/config_table.h"
 };
 #undef X
@@ -80,8 +72,6 @@ static const struct {
     {EVB_FORMAT_AIPONGE, EVB_CFG_CLAIM_PREFIX, "aiponge:locks:"},
 };
 
-static const enum evb_cfg ignored[] = {EVB_CFG_REDIS_POOL_SIZE, EVB_CFG_REDIS_MAX_RETRIES};
-
 /* Two forms of one setting. The text counts only if its source is stronger than the file's. */
 static const struct {
     enum evb_cfg file, pem;
@@ -105,12 +95,68 @@ enum evb_cfg evb_config_file_form(enum evb_cfg pem)
     return EVB_CFG_COUNT;
 }
 
-static int64_t default_number(enum evb_cfg id)
+bool evb_config_is_stronger(const struct value *value, const struct value *other)
+{
+    return value->rank / 2 != other->rank / 2 ? value->rank > other->rank
+                                              : value->file > other->file;
+}
+
+bool evb_config_loses_to_other_form(const evbus_config *config, enum evb_cfg id)
+{
+    for (size_t i = 0; i < EVB_COUNT(forms); i++) {
+        const struct value *file = &config->values[forms[i].file];
+        const struct value *pem = &config->values[forms[i].pem];
+        if (file->given && pem->given &&
+            id == (evb_config_is_stronger(pem, file) ? forms[i].file : forms[i].pem))
+            return true;
+    }
+    return false;
+}
+
+int64_t evb_config_default_number(enum evb_cfg id)
 {
     int64_t n = 0;
 
-    (void)evb_value_read(rows[id].option.kind, rows[id].option.choices, rows[id].def, &n);
+    (void)evb_value_read(evb_config_rows[id].option.kind, evb_config_rows[id].option.choices,
+                         evb_config_rows[id].def, &n);
     return n;
+}
+
+/* NULL: nothing. */
+static const char *text_of_format(int format, enum evb_cfg id)
+{
+    for (size_t i = 0; i < EVB_COUNT(formats); i++)
+        if (formats[i].format == format && formats[i].id == id)
+            return formats[i].text;
+    return NULL;
+}
+
+int evb_config_by_type(const evbus_config *config, enum evb_cfg id, const char *type, size_t length)
+{
+    const struct value *value = &config->values[id];
+    const char *choices = evb_config_rows[id].option.choices;
+    int choice = value->given ? evb_value_by_type(choices, value->text, type, length) : -1;
+    if (choice >= 0 || id == EVB_CFG_WIRE_FORMAT)
+        return choice < 0 ? EVB_FORMAT_OWN : choice;
+    int format = evb_config_by_type(config, EVB_CFG_WIRE_FORMAT, type, length);
+    const char *text = text_of_format(format, id);
+    return evb_value_by_type(choices, text ? text : evb_config_rows[id].def, NULL, 0);
+}
+
+/* What the format of most types says of a setting that is not set; NULL: nothing. */
+const char *evb_config_format_default(const evbus_config *config, enum evb_cfg id)
+{
+    return text_of_format(evb_config_by_type(config, EVB_CFG_WIRE_FORMAT, NULL, 0), id);
+}
+
+/* No other setting can override it, so evb_config_text() has the same result. */
+static const char *key_prefix(const evbus_config *config)
+{
+    const struct value *value = &config->values[EVB_CFG_KEY_PREFIX];
+    const char *text =
+        value->given ? value->text : evb_config_format_default(config, EVB_CFG_KEY_PREFIX);
+
+    return text ? text : evb_config_rows[EVB_CFG_KEY_PREFIX].def;
 }
 
 static char *behind_key_prefix(const evbus_config *config, const char *tail)
@@ -118,7 +164,7 @@ static char *behind_key_prefix(const evbus_config *config, const char *tail)
     struct evb_buf buf;
 
     evb_buf_init(&buf);
-    evb_buf_text(&buf, evb_config_text(config, EVB_CFG_KEY_PREFIX));
+    evb_buf_text(&buf, key_prefix(config));
     evb_buf_text(&buf, tail);
     return evb_buf_take(&buf);
 }
@@ -151,7 +197,7 @@ static int value_store(evbus_config *config, enum evb_cfg id, int rank, const ch
                        const char *text, int64_t number)
 {
     struct value *value = &config->values[id];
-    struct value next = {.number = text ? number : default_number(id),
+    struct value next = {.number = text ? number : evb_config_default_number(id),
                          .rank = rank,
                          .file = rank / 2 == EVB_LAYER_FILE ? config->files : 0,
                          .given = text != NULL,
@@ -191,7 +237,7 @@ static const char *choice_name(const char *choices, int64_t index, size_t *lengt
 static int number_assign(evbus_config *config, enum evb_cfg id, const char *label,
                          const char *origin, int rank, const char *text)
 {
-    const struct row *row = &rows[id];
+    const struct row *row = &evb_config_rows[id];
     char name[32];
     int64_t number;
 
@@ -210,9 +256,10 @@ static int number_assign(evbus_config *config, enum evb_cfg id, const char *labe
     return value_store(config, id, rank, origin, text, number);
 }
 
-static bool is_text(enum evb_cfg id)
+bool evb_config_is_text(enum evb_cfg id)
 {
-    return rows[id].option.kind == EVB_VALUE_TEXT || rows[id].option.kind == EVB_VALUE_BY_TYPE;
+    return evb_config_rows[id].option.kind == EVB_VALUE_TEXT ||
+           evb_config_rows[id].option.kind == EVB_VALUE_BY_TYPE;
 }
 
 static int hosts_check(const char *label, const char *text)
@@ -251,7 +298,7 @@ static bool has_misplaced_secret(enum evb_cfg id, const char *text)
         return true;
     if (id == EVB_CFG_TLS_SERVER_NAME)
         return evb_secret_is_in_value(text);
-    return (is_for_connecting || id == EVB_CFG_OUTBOX_FILE) && !rows[id].secret &&
+    return (is_for_connecting || id == EVB_CFG_OUTBOX_FILE) && !evb_config_rows[id].secret &&
            evb_secret_find(text, strlen(text));
 }
 
@@ -264,7 +311,7 @@ static int text_assign(evbus_config *config, enum evb_cfg id, const char *label,
         return evb_fail(EVBUS_EINVAL, "%s: the value is PEM text, not a path; move it to %s", label,
                         keys[pem]);
 
-    int error = text_check(&rows[id], label, text);
+    int error = text_check(&evb_config_rows[id], label, text);
     if (!error && id == EVB_CFG_REDIS_HOST)
         return host_assign(config, label, origin, rank, text);
     if (!error && id == EVB_CFG_REDIS_PATH && !evb_url_is_memory(text) &&
@@ -280,7 +327,8 @@ static int text_assign(evbus_config *config, enum evb_cfg id, const char *label,
     if (error)
         return error;
     /* empty is a value only where the default is another one */
-    return value_store(config, id, rank, origin, *text || *rows[id].def ? text : NULL, 0);
+    return value_store(config, id, rank, origin, *text || *evb_config_rows[id].def ? text : NULL,
+                       0);
 }
 
 static int url_part(evbus_config *config, enum evb_cfg id, const struct evb_cfg_source *source,
@@ -296,7 +344,7 @@ static int url_part(evbus_config *config, enum evb_cfg id, const struct evb_cfg_
     if (number >= 0 || !text)
         return value_store(config, id, rank, source->origin, number >= 0 ? digits : NULL, number);
     snprintf(label, sizeof label, "%s: the URL's %s", source->label, strchr(keys[id], '.') + 1);
-    if (rows[id].option.kind != EVB_VALUE_TEXT)
+    if (evb_config_rows[id].option.kind != EVB_VALUE_TEXT)
         return number_assign(config, id, label, source->origin, rank, text);
     return text_assign(config, id, label, source->origin, rank, text);
 }
@@ -305,7 +353,7 @@ static int url_part(evbus_config *config, enum evb_cfg id, const struct evb_cfg_
 static int url_assign(evbus_config *config, const struct evb_cfg_source *source, const char *text)
 {
     struct evb_url url = {.port = -1, .db = -1};
-    int error = text_check(&rows[EVB_CFG_REDIS_URL], source->label, text);
+    int error = text_check(&evb_config_rows[EVB_CFG_REDIS_URL], source->label, text);
 
     if (!error && *text)
         error = evb_url_parse(source->label, text, &url);
@@ -348,7 +396,7 @@ static int assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_sou
 {
     if (id == EVB_CFG_REDIS_URL)
         return url_assign(draft, source, text);
-    if (is_text(id))
+    if (evb_config_is_text(id))
         return text_assign(draft, id, source->label, source->origin, rank, text);
     return number_assign(draft, id, source->label, source->origin, rank, text);
 }
@@ -360,7 +408,7 @@ static bool is_address(enum evb_cfg id)
            id == EVB_CFG_REDIS_DB || id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES;
 }
 
-static bool names_server(enum evb_cfg id)
+bool evb_config_names_server(enum evb_cfg id)
 {
     return id == EVB_CFG_REDIS_URL || id == EVB_CFG_REDIS_HOST || id == EVB_CFG_REDIS_PATH ||
            id == EVB_CFG_SENTINEL_HOSTS || id == EVB_CFG_CLUSTER_NODES;
@@ -394,7 +442,7 @@ static int warning_add(evbus_config *draft, enum evb_cfg_warning which, const ch
 static int address_note(evbus_config *draft, enum evb_cfg id, const struct evb_cfg_source *source,
                         const char *text)
 {
-    if (!names_server(id) || !*text)
+    if (!evb_config_names_server(id) || !*text)
         return 0;
     if (!evb_url_is_memory(text))
         return warning_add(draft, EVB_WARNING_MEMORY,
@@ -478,312 +526,7 @@ bool evb_config_is_local(const evbus_config *config)
 
 const char *evb_config_aliases(enum evb_cfg id)
 {
-    return rows[id].aliases;
-}
-
-/* The first excludes the second; the one said in the higher layer counts. */
-static const struct {
-    enum evb_cfg id, other;
-} rivals[] = {{EVB_CFG_REDIS_PATH, EVB_CFG_REDIS_HOST},
-              {EVB_CFG_REDIS_PATH, EVB_CFG_SENTINEL_HOSTS},
-              {EVB_CFG_SENTINEL_HOSTS, EVB_CFG_REDIS_HOST},
-              {EVB_CFG_SENTINEL_HOSTS, EVB_CFG_REDIS_PATH},
-              {EVB_CFG_SENTINEL_HOSTS, EVB_CFG_CLUSTER_NODES},
-              {EVB_CFG_REDIS_PATH, EVB_CFG_CLUSTER_NODES},
-              {EVB_CFG_CLUSTER_NODES, EVB_CFG_REDIS_HOST},
-              {EVB_CFG_CLUSTER_NODES, EVB_CFG_REDIS_PATH},
-              {EVB_CFG_CLUSTER_NODES, EVB_CFG_SENTINEL_HOSTS},
-              {EVB_CFG_REDIS_PASSWORD_FILE, EVB_CFG_REDIS_PASSWORD}};
-
-static bool is_fallback(const evbus_config *config, enum evb_cfg id)
-{
-    return config->values[id].rank / 2 == EVB_LAYER_FALLBACK;
-}
-
-bool evb_config_is_stronger(const struct value *value, const struct value *other)
-{
-    return value->rank / 2 != other->rank / 2 ? value->rank > other->rank
-                                              : value->file > other->file;
-}
-
-/* The value of redis.path or redis.url that selects memory://. NULL: there is none, or a stronger
- * source names a server. A server from the same source loses, so that a test cannot reach it. */
-static const struct value *memory_value(const evbus_config *config)
-{
-    const struct value *path = &config->values[EVB_CFG_REDIS_PATH];
-    const struct value *memory =
-        evb_url_is_memory(path->text) ? path : &config->values[EVB_CFG_REDIS_URL];
-
-    if (!evb_url_is_memory(memory->text) || evb_config_is_stronger(path, memory))
-        return NULL;
-    for (int i = EVB_CFG_REDIS_HOST; i <= EVB_CFG_CLUSTER_NODES; i++)
-        if (names_server((enum evb_cfg)i) && config->values[i].given &&
-            evb_config_is_stronger(&config->values[i], memory))
-            return NULL;
-    return memory;
-}
-
-bool evb_config_uses_memory(const evbus_config *config)
-{
-    return memory_value(config) != NULL;
-}
-
-/* With memory://, the settings that only a real server needs keep their defaults. */
-static bool is_void_in_memory(const evbus_config *config, enum evb_cfg id)
-{
-    switch (id) {
-    case EVB_CFG_REDIS_HOST:
-    case EVB_CFG_REDIS_PORT:
-    case EVB_CFG_REDIS_USERNAME:
-    case EVB_CFG_REDIS_PASSWORD:
-    case EVB_CFG_REDIS_PASSWORD_FILE:
-    case EVB_CFG_PUBLISH_REPLICAS:
-        return memory_value(config);
-    default:
-        return ((id >= EVB_CFG_SENTINEL_HOSTS && id <= EVB_CFG_CLUSTER_NODES) ||
-                (id >= EVB_CFG_TLS_ENABLED && id <= EVB_CFG_TLS_MIN_VERSION)) &&
-               memory_value(config);
-    }
-}
-
-/* The stored value of a setting, or for redis.path the memory:// URL that replaces it. */
-static const struct value *value_of(const evbus_config *config, enum evb_cfg id)
-{
-    const struct value *memory = id == EVB_CFG_REDIS_PATH ? memory_value(config) : NULL;
-
-    return memory ? memory : &config->values[id];
-}
-
-static bool counts(const evbus_config *config, enum evb_cfg id);
-
-/* A fallback must not change or contradict a server that another source describes. */
-static bool is_unused_fallback(const evbus_config *config, enum evb_cfg id)
-{
-    if (!is_fallback(config, id))
-        return false;
-    if (id == EVB_CFG_SENTINEL_HOSTS)
-        return config->values[EVB_CFG_REDIS_PORT].given;
-    if (id == EVB_CFG_SENTINEL_MASTER)
-        return !counts(config, EVB_CFG_SENTINEL_HOSTS);
-    return config->values[EVB_CFG_REDIS_URL].given || counts(config, EVB_CFG_REDIS_PATH);
-}
-
-static bool loses_to_other_form(const evbus_config *config, enum evb_cfg id)
-{
-    for (size_t i = 0; i < EVB_COUNT(forms); i++) {
-        const struct value *file = &config->values[forms[i].file];
-        const struct value *pem = &config->values[forms[i].pem];
-        if (file->given && pem->given &&
-            id == (evb_config_is_stronger(pem, file) ? forms[i].file : forms[i].pem))
-            return true;
-    }
-    return false;
-}
-
-static bool counts(const evbus_config *config, enum evb_cfg id)
-{
-    if (id == EVB_CFG_REDIS_PATH && memory_value(config))
-        return true;
-    if (is_void_in_memory(config, id) || loses_to_other_form(config, id))
-        return false;
-    for (size_t i = 0; i < EVB_COUNT(rivals); i++) {
-        const struct value *other = &config->values[rivals[i].other];
-        if (rivals[i].id == id && other->given && other->rank > config->values[id].rank)
-            return false;
-    }
-    return config->values[id].given && !is_unused_fallback(config, id);
-}
-
-enum evb_cfg evb_config_server_setting(const evbus_config *config)
-{
-    static const enum evb_cfg ids[] = {EVB_CFG_CLUSTER_NODES, EVB_CFG_SENTINEL_HOSTS,
-                                       EVB_CFG_REDIS_PATH};
-
-    for (size_t i = 0; i < EVB_COUNT(ids); i++)
-        if (counts(config, ids[i]))
-            return ids[i];
-    return EVB_CFG_REDIS_HOST;
-}
-
-/* For redis.port: the value of redis.host, if the port is taken from there. Otherwise NULL. */
-static const struct value *host_with_port(const evbus_config *config, enum evb_cfg id)
-{
-    const struct value *host = &config->values[EVB_CFG_REDIS_HOST];
-
-    return id == EVB_CFG_REDIS_PORT && host->implied.port && host->rank > config->values[id].rank &&
-                   !memory_value(config)
-               ? host
-               : NULL;
-}
-
-static bool is_ignored(enum evb_cfg id)
-{
-    for (size_t i = 0; i < EVB_COUNT(ignored); i++)
-        if (ignored[i] == id)
-            return true;
-    return false;
-}
-
-static int64_t mode_resolve(const evbus_config *config)
-{
-    int64_t mode = config->values[EVB_CFG_BUS_MODE].number;
-
-    if (mode != EVB_MODE_AUTO)
-        return mode;
-    for (int i = 0; i < EVB_CFG_COUNT; i++)
-        if ((strncmp(keys[i], "redis.", 6) == 0 || strncmp(keys[i], "sentinel.", 9) == 0 ||
-             i == EVB_CFG_CLUSTER_NODES) &&
-            !is_ignored((enum evb_cfg)i) && config->values[i].given &&
-            !is_unused_fallback(config, (enum evb_cfg)i))
-            return EVB_MODE_HYBRID;
-    return EVB_MODE_LOCAL;
-}
-
-/* redis://word@host, and no other setting has a password: the word may be one. */
-static bool user_is_doubtful(const evbus_config *config)
-{
-    return config->values[EVB_CFG_REDIS_USERNAME].masked && !config->password_fn &&
-           !memory_value(config) && !config->values[EVB_CFG_REDIS_PASSWORD].given &&
-           !counts(config, EVB_CFG_REDIS_PASSWORD_FILE);
-}
-
-/* NULL: nothing. */
-static const char *text_of_format(int format, enum evb_cfg id)
-{
-    for (size_t i = 0; i < EVB_COUNT(formats); i++)
-        if (formats[i].format == format && formats[i].id == id)
-            return formats[i].text;
-    return NULL;
-}
-
-int evb_config_by_type(const evbus_config *config, enum evb_cfg id, const char *type, size_t length)
-{
-    const struct value *value = &config->values[id];
-    const char *choices = rows[id].option.choices;
-    int choice = value->given ? evb_value_by_type(choices, value->text, type, length) : -1;
-    if (choice >= 0 || id == EVB_CFG_WIRE_FORMAT)
-        return choice < 0 ? EVB_FORMAT_OWN : choice;
-    int format = evb_config_by_type(config, EVB_CFG_WIRE_FORMAT, type, length);
-    const char *text = text_of_format(format, id);
-    return evb_value_by_type(choices, text ? text : rows[id].def, NULL, 0);
-}
-
-/* What the format of most types says of a setting that is not set; NULL: nothing. */
-static const char *format_default(const evbus_config *config, enum evb_cfg id)
-{
-    return text_of_format(evb_config_by_type(config, EVB_CFG_WIRE_FORMAT, NULL, 0), id);
-}
-
-const char *evb_config_text(const evbus_config *config, enum evb_cfg id)
-{
-    static const char *const modes[] = {
-        [EVB_MODE_HYBRID] = "hybrid",
-        [EVB_MODE_LOCAL] = "local-only",
-        [EVB_MODE_REDIS] = "redis-only",
-    };
-
-    if (id == EVB_CFG_BUS_MODE)
-        return modes[mode_resolve(config)];
-    if (host_with_port(config, id))
-        return host_with_port(config, id)->implied.port_text;
-    if (counts(config, id))
-        return value_of(config, id)->text;
-    if (id == EVB_CFG_BUS_NAME)
-        return config->program[0] ? config->program : "evbus";
-    const char *by_format = format_default(config, id);
-    if (by_format)
-        return by_format;
-    if (id == EVB_CFG_CLAIM_PREFIX)
-        return config->claims;
-    /* A user without password accepts any. As a password, the word is guarded like one. */
-    if (id == EVB_CFG_REDIS_PASSWORD && user_is_doubtful(config))
-        return config->values[EVB_CFG_REDIS_USERNAME].text;
-    return id == EVB_CFG_CHANNEL_PREFIX ? config->channels : rows[id].def;
-}
-
-int64_t evb_config_number(const evbus_config *config, enum evb_cfg id)
-{
-    if (host_with_port(config, id))
-        return host_with_port(config, id)->implied.port;
-    if (is_unused_fallback(config, id) || is_void_in_memory(config, id))
-        return default_number(id);
-    return id == EVB_CFG_BUS_MODE ? mode_resolve(config) : config->values[id].number;
-}
-
-bool evb_config_is_set(const evbus_config *config, enum evb_cfg id)
-{
-    return counts(config, id) || host_with_port(config, id);
-}
-
-bool evb_config_wants_redis(const evbus_config *config)
-{
-    return mode_resolve(config) != EVB_MODE_LOCAL;
-}
-
-bool evb_config_uses_tls(const evbus_config *config)
-{
-    return evb_config_number(config, EVB_CFG_TLS_ENABLED) ||
-           (counts(config, EVB_CFG_SENTINEL_HOSTS) &&
-            evb_config_number(config, EVB_CFG_SENTINEL_TLS) == EVB_SENTINEL_TLS_YES);
-}
-
-evbus_password_fn evb_config_password_fn(const evbus_config *config, void **user)
-{
-    *user = config->password_user;
-    return memory_value(config) ? NULL : config->password_fn;
-}
-
-static bool url_asks(const evbus_config *config, unsigned what)
-{
-    return config->values[EVB_CFG_REDIS_URL].implied.asks & what;
-}
-
-/* A URL is often shared with other programs: what they go without is not given up here. */
-static const char *verify_warning(const evbus_config *config)
-{
-    if (!url_asks(config, EVB_URL_NO_VERIFY) || config->values[EVB_CFG_TLS_VERIFY].rank % 2)
-        return NULL;
-    return "redis.url: a parameter that turns certificate verification off is ignored; set "
-           "tls.ca.file for a private CA, or set tls.verify to ca or none";
-}
-
-/* Sentinels that a higher source has replaced on purpose are no mistake. */
-static const char *master_warning(const evbus_config *config)
-{
-    bool hosts = is_fallback(config, EVB_CFG_SENTINEL_HOSTS)
-                     ? counts(config, EVB_CFG_SENTINEL_HOSTS)
-                     : config->values[EVB_CFG_SENTINEL_HOSTS].given;
-    if (hosts || !config->values[EVB_CFG_SENTINEL_MASTER].given || evb_config_is_local(config) ||
-        memory_value(config))
-        return NULL;
-    return "sentinel.master is set, but no Sentinel is used, so the bus cannot follow a failover: "
-           "set sentinel.hosts (REDIS_SENTINELS)";
-}
-
-const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning which)
-{
-    /* With channels of its own, a system is meant to be apart from others on this Redis. */
-    bool parted = config->values[EVB_CFG_CHANNEL_PREFIX].given &&
-                  !config->values[EVB_CFG_KEY_PREFIX].given &&
-                  !format_default(config, EVB_CFG_KEY_PREFIX) && evb_config_wants_redis(config);
-    if (which == EVB_WARNING_VERIFY)
-        return verify_warning(config);
-    if (which == EVB_WARNING_OTHER_PASSWORD && config->password_fn)
-        return NULL;
-    if (which == EVB_WARNING_MASTER)
-        return master_warning(config);
-    if (which == EVB_WARNING_MEMORY || which == EVB_WARNING_SERVER) {
-        bool applies = which == (memory_value(config) ? EVB_WARNING_MEMORY : EVB_WARNING_SERVER);
-        return applies && evb_config_wants_redis(config) ? config->warnings[which] : NULL;
-    }
-    if (which == EVB_WARNING_SET || which == EVB_WARNING_FILE || which == EVB_WARNING_JOINED)
-        return evb_mistakes_first(config->mistakes, (int)which);
-    if (which != EVB_WARNING_SHARED)
-        return config->warnings[which];
-    return parted ? "channel.prefix without key.prefix: the history, groups and leaders are shared "
-                    "with all other buses of this Redis; set key.prefix, too, in all processes at "
-                    "once"
-                  : NULL;
+    return evb_config_rows[id].aliases;
 }
 
 void evb_config_warn(evbus_config *config, enum evb_cfg_warning which, char *text)
@@ -798,7 +541,7 @@ int evb_config_copy_value(evbus_config *config, enum evb_cfg id, const struct va
 
     if (!from->rank) {
         value_clear(to);
-        to->number = default_number(id);
+        to->number = evb_config_default_number(id);
         return 0;
     }
     int error = value_store(config, id, from->rank, from->origin, from->text, from->number);
@@ -844,25 +587,6 @@ evbus_config *evb_config_copy(const evbus_config *config)
     return NULL;
 }
 
-const char *evb_config_user_warning(const evbus_config *config)
-{
-    if (!user_is_doubtful(config))
-        return NULL;
-    return "redis.url: the word before '@' is taken for a user without password; write a password "
-           "as redis://:password@host, and such a user as redis://user:@host";
-}
-
-const char *evb_config_ignored(const evbus_config *config, int index)
-{
-    for (size_t i = 0; i < EVB_COUNT(ignored); i++)
-        if (config->values[ignored[i]].given && index-- == 0)
-            return rows[ignored[i]].help;
-    if (url_asks(config, EVB_URL_TUNING) && index-- == 0)
-        return "redis.url: other clients' parameters for timeouts, pools and the like have no "
-               "effect";
-    return index == 0 ? evb_config_user_warning(config) : NULL;
-}
-
 evbus_config *evbus_config_new(void)
 {
     evbus_config *config = evb_calloc(1, sizeof *config);
@@ -874,7 +598,7 @@ evbus_config *evbus_config_new(void)
     snprintf(config->program, sizeof config->program, "%s", evb_platform_program_name());
     evb_text_tame(config->program); /* a title may have been cut inside a character */
     for (int i = 0; i < EVB_CFG_COUNT; i++)
-        config->values[i].number = default_number((enum evb_cfg)i);
+        config->values[i].number = evb_config_default_number((enum evb_cfg)i);
     if (prefixes_update(config)) {
         evbus_config_free(config);
         return evb_none(EVB_NO_HANDLE);
@@ -910,59 +634,6 @@ int evbus_config_set_password_source(evbus_config *config, evbus_password_fn fn,
     return 0;
 }
 
-const char *evb_config_origin(const evbus_config *config, enum evb_cfg id)
-{
-    const struct value *host = host_with_port(config, id);
-    const char *origin = host ? host->origin : value_of(config, id)->origin;
-
-    if (config->values[id].given && is_void_in_memory(config, id))
-        return "ignored with memory://";
-    if (is_fallback(config, id) && !counts(config, id))
-        return "default";
-    return origin ? origin : format_default(config, id) ? "wire.format" : "default";
-}
-
-/* EVB_LAYER_*; 0: nobody's. */
-static int config_layer(const evbus_config *config, enum evb_cfg id)
-{
-    return config->values[id].rank / 2;
-}
-
-const char *evb_config_shared_variable(const evbus_config *config, enum evb_cfg id)
-{
-    const char *origin = config->values[id].origin;
-    int layer = config_layer(config, id);
-    bool is_on = is_text(id) ? evb_config_text(config, id)[0] : evb_config_number(config, id);
-
-    if (!is_on || !origin || layer == EVB_LAYER_FILE)
-        return NULL;
-    return layer == EVB_LAYER_FALLBACK || strncmp(origin, "REDIS_", 6) == 0 ? origin : NULL;
-}
-
-static const char *public_text(const evbus_config *config, enum evb_cfg id)
-{
-    const char *text = evb_config_text(config, id);
-    bool is_user = id == EVB_CFG_REDIS_USERNAME || id == EVB_CFG_SENTINEL_USERNAME;
-
-    if (is_user && strchr(text, ':')) /* perhaps user:password */
-        return MASK;
-    if (strstr(text, "PRIVATE KEY-----")) /* in the wrong setting */
-        return MASK;
-    return (rows[id].secret || config->values[id].masked) && *text ? MASK : text;
-}
-
-const char *evbus_config_get(const evbus_config *config, const char *key)
-{
-    int id;
-
-    if (!config || !key) {
-        evb_fail(EVBUS_EINVAL, "evbus_config_get: %s is NULL", !config ? "config" : "key");
-        return NULL;
-    }
-    id = evb_config_find("", key);
-    return id < 0 ? NULL : public_text(config, (enum evb_cfg)id);
-}
-
 int evbus_config_count(void)
 {
     return EVB_CFG_COUNT;
@@ -983,10 +654,10 @@ const char *evbus_config_key(int index)
 
 const char *evbus_config_default(int index)
 {
-    return has_row(index) ? rows[index].def : NULL;
+    return has_row(index) ? evb_config_rows[index].def : NULL;
 }
 
 const char *evbus_config_help(int index)
 {
-    return has_row(index) ? rows[index].help : NULL;
+    return has_row(index) ? evb_config_rows[index].help : NULL;
 }

@@ -2,6 +2,15 @@
 #ifndef EVB_CONFIG_VALUE_H
 #define EVB_CONFIG_VALUE_H
 #include "config/config.h"
+#include "config/option.h"
+
+struct row {
+    struct evb_option option; /* its `out` is not used */
+    const char *def, *aliases, *help;
+    bool secret;
+};
+
+extern const struct row evb_config_rows[EVB_CFG_COUNT];
 
 struct value {
     char *text;     /* owned; as it was given, or the choice's name */
@@ -38,6 +47,11 @@ struct evbus_config {
     evbus_config *layers[EVB_LAYER_CODE + 1];
 };
 
+int64_t evb_config_default_number(enum evb_cfg id);
+/* What wire.format implies for a setting that is not set, or NULL. */
+const char *evb_config_format_default(const evbus_config *config, enum evb_cfg id);
+bool evb_config_is_text(enum evb_cfg id);
+bool evb_config_names_server(enum evb_cfg id);
 /* Where the value is from: a variable, "file:3", "set" or "default". The text is the config's. */
 const char *evb_config_origin(const evbus_config *config, enum evb_cfg id);
 bool evb_config_uses_memory(const evbus_config *config); /* memory:// is in effect */
@@ -48,6 +62,7 @@ bool evb_config_is_stronger(const struct value *value, const struct value *other
 /* tls.ca.pem for tls.ca.file, and so on, or the reverse. EVB_CFG_COUNT: there is no such form. */
 enum evb_cfg evb_config_pem_form(enum evb_cfg file);
 enum evb_cfg evb_config_file_form(enum evb_cfg pem);
+bool evb_config_loses_to_other_form(const evbus_config *config, enum evb_cfg id);
 bool evb_config_uses_tls(const evbus_config *config); /* for Redis, or for the Sentinels */
 /* Replaces a value whatever its rank. 0 or EVBUS_ENOMEM. */
 int evb_config_copy_value(evbus_config *config, enum evb_cfg id, const struct value *from);
