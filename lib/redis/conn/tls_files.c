@@ -115,14 +115,14 @@ static int load_trust(SSL_CTX *context, struct evb_tls *tls, const struct conten
         tls->has_read_bundle = tls->bundle != NULL;
         tls->lacks_cas = false;
     }
-    if (files->extra.bytes)
-        (void)evb_pem_use_trust(&files->extra, context);
 
     if (tls->bundle && (SSL_CTX_set_default_verify_dir(context) != 1 ||
                         SSL_CTX_set_default_verify_store(context) != 1))
         return evb_fail_memory();
     if (tls->set.ca_dir[0] && SSL_CTX_load_verify_dir(context, tls->set.ca_dir) != 1)
         return evb_fail_memory();
+    if (files->extra.bytes)
+        (void)evb_pem_use_extra_trust(&files->extra, context);
     return 0;
 }
 

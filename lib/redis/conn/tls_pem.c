@@ -231,7 +231,8 @@ void evb_pem_fini(struct evb_pem *pem)
     pem->bytes = NULL;
 }
 
-int evb_pem_use_trust(const struct evb_pem *pem, SSL_CTX *context)
+static int use_trust(const struct evb_pem *pem, SSL_CTX *context,
+                     int (*add_ca)(X509_STORE *, X509 *))
 {
     X509_STORE *store = SSL_CTX_get_cert_store(context);
     BIO *contents = open_contents(pem);
@@ -241,7 +242,7 @@ int evb_pem_use_trust(const struct evb_pem *pem, SSL_CTX *context)
     for (int i = 0; added && i < sk_X509_INFO_num(all); i++) {
         const X509_INFO *one = sk_X509_INFO_value(all, i);
         found = found || one->x509 || one->crl;
-        added = (!one->x509 || X509_STORE_add_cert(store, one->x509) == 1) &&
+        added = (!one->x509 || add_ca(store, one->x509) == 1) &&
                 (!one->crl || X509_STORE_add_crl(store, one->crl) == 1);
     }
     sk_X509_INFO_pop_free(all, X509_INFO_free);
@@ -249,6 +250,52 @@ int evb_pem_use_trust(const struct evb_pem *pem, SSL_CTX *context)
     if (!found)
         return fail_format(pem, CA);
     return added ? 0 : fail_in_openssl(pem);
+}
+
+static int add_plain_ca(X509_STORE *store, X509 *ca)
+{
+    return X509_STORE_add_cert(store, ca); /* its signature depends on the version of OpenSSL */
+}
+
+int evb_pem_use_trust(const struct evb_pem *pem, SSL_CTX *context)
+{
+    return use_trust(pem, context, add_plain_ca);
+}
+
+/* Chooses among CAs of one name. OpenSSL would take the first, if `cert` has no key identifier. */
+static int is_signed_by(X509_STORE_CTX *check, X509 *cert, X509 *issuer)
+{
+    (void)check;
+    if (X509_NAME_cmp(X509_get_issuer_name(cert), X509_get_subject_name(issuer)) != 0)
+        return 0;
+
+    ERR_set_mark();
+    bool is_signed =
+        X509_cmp(cert, issuer) == 0 || X509_verify(cert, X509_get0_pubkey(issuer)) == 1;
+    ERR_pop_to_mark();
+    return is_signed;
+}
+
+/* OpenSSL searches its directories only for a name that the store lacks, so their CAs of this name
+ * must be loaded first. */
+static int add_extra_ca(X509_STORE *store, X509 *ca)
+{
+    X509_OBJECT *namesake = NULL;
+    X509_STORE_CTX *search = X509_STORE_CTX_new();
+    if (search && X509_STORE_CTX_init(search, store, NULL, NULL) == 1)
+        namesake =
+            X509_STORE_CTX_get_obj_by_subject(search, X509_LU_X509, X509_get_subject_name(ca));
+    if (namesake)
+        X509_STORE_set_check_issued(store, (X509_STORE_CTX_check_issued_fn)is_signed_by);
+    X509_OBJECT_free(namesake);
+    X509_STORE_CTX_free(search);
+
+    return X509_STORE_add_cert(store, ca);
+}
+
+int evb_pem_use_extra_trust(const struct evb_pem *pem, SSL_CTX *context)
+{
+    return use_trust(pem, context, add_extra_ca);
 }
 
 int evb_pem_use_chain(const struct evb_pem *pem, SSL_CTX *context)

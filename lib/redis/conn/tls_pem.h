@@ -20,6 +20,8 @@ void evb_pem_fini(struct evb_pem *pem); /* wipes the contents */
 
 /* Inside the gate. 0, or EVBUS_ETLS with a message. */
 int evb_pem_use_trust(const struct evb_pem *pem, struct ssl_ctx_st *context); /* CAs and CRLs */
+/* The same, without hiding CAs of the same name in the directories that `context` already has. */
+int evb_pem_use_extra_trust(const struct evb_pem *pem, struct ssl_ctx_st *context);
 int evb_pem_use_chain(const struct evb_pem *pem, struct ssl_ctx_st *context);
 /* The key must belong to the context's certificate, which came from `cert`. */
 int evb_pem_use_key(const struct evb_pem *pem, struct ssl_ctx_st *context,

@@ -230,6 +230,25 @@ START_TEST(extra_cas_join_those_of_the_system)
 }
 END_TEST
 
+START_TEST(extra_ca_and_its_namesake_in_the_directory_are_both_trusted)
+{
+    struct cert namesake =
+        cert_make("namesake", (struct cert_wish){.name = "CA", .authority = true});
+    cert_link(_i ? &namesake : &ca, suite_folder());
+    unsetenv("EVBUS_TLS_CA_PEM");
+    setenv("SSL_CERT_FILE", other_ca.cert, 1);
+    setenv("SSL_CERT_DIR", suite_folder(), 1);
+
+    setenv("EVBUS_TLS_CA_EXTRA", text_of(_i ? ca.cert : namesake.cert), 1);
+    expect_connection();
+
+    if (_i) { /* the name alone is not enough */
+        setenv("EVBUS_TLS_CA_EXTRA", text_of(namesake.cert), 1);
+        expect_refusal("tls.ca.file");
+    }
+}
+END_TEST
+
 START_TEST(refused_certificate_is_named_by_its_setting)
 {
     of_client = cert_make("stranger", (struct cert_wish){.name = "c", .issuer = &other_ca});
@@ -310,6 +329,8 @@ int main(int argc, char **argv)
     suite_add(suite, "pipe", doctor_takes_a_key_from_a_pipe, 120);
     suite_add(suite, "replaces", ca_text_replaces_all_other_cas, 120);
     suite_add(suite, "extra", extra_cas_join_those_of_the_system, 120);
+    suite_add_loop(suite, "namesake", extra_ca_and_its_namesake_in_the_directory_are_both_trusted,
+                   120, 2);
     suite_add(suite, "refused", refused_certificate_is_named_by_its_setting, 120);
     suite_add(suite, "unusable", unusable_text_is_described, 120);
     suite_add(suite, "misplaced", misplaced_key_is_hidden, 120);
