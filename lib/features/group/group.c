@@ -263,6 +263,7 @@ static int plan(evbus_sub *sub, const char *type, const struct evb_sub_options *
         atomic_init(&member->load[i], -1);
     member->sub = sub;
     member->from = from.ms < 0 ? (struct evb_moment){.kind = EVB_MOMENT_ALL} : from;
+    member->has_from = options->from != NULL;
     member->acked = evb_acked_newest(member->made_all->part);
     member->retries = options->retries;
     member->size = member->size_least = options->size;

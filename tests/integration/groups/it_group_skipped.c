@@ -1,0 +1,98 @@
+/* it_group_skipped.c - the warning that a new group skips stored jobs. */
+#include "base/list.h"
+#include "harness/bus.h"
+#include "harness/must.h"
+#include "harness/soon.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <string.h>
+
+static struct server *server;
+static evbus *producer;
+static atomic_int warnings, handled;
+
+static void count_warning(int level, const char *line, void *user)
+{
+    (void)level, (void)user;
+    if (strstr(line, "group g is new") && strstr(line, "discards its waiting jobs"))
+        atomic_fetch_add(&warnings, 1);
+}
+
+static void store(const char *type)
+{
+    bus_publish(producer, type, "1");
+    ck_assert_int_eq(evbus_flush(producer, suite_patience(SOON)), 0);
+}
+
+static void set_up(void)
+{
+    server = server_start(NULL);
+    producer = server_bus(server, NULL);
+    store("job.a");
+}
+
+static void tear_down(void)
+{
+    bus_end(producer);
+    server_free(server);
+}
+
+/* Closing waits for the reply that causes the warning. */
+static void run_worker(const char *pattern, const char *options, int jobs)
+{
+    evbus *bus = server_bus(server, NULL);
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, NULL), 0);
+    expect_connected(bus, SOON);
+
+    must_subscribe(bus, pattern, options, handle_count, &handled);
+    must_subscribe(bus, pattern, options, handle_count, &handled);
+    expect_count(&handled, jobs, SOON);
+    must_close(bus);
+    ck_assert_int_eq(handled, jobs);
+}
+
+START_TEST(only_the_first_worker_warns_and_the_remedy_works)
+{
+    run_worker("job.a", "group=g", 0);
+    ck_assert_int_eq(warnings, 1);
+    run_worker("job.a", "group=g", 0);
+
+    ck_assert_int_ge(evbus_group_delete(producer, "job.a", "g", suite_patience(SOON)), 0);
+    run_worker("job.a", "group=g from=all", 1);
+    ck_assert_int_eq(warnings, 1);
+}
+END_TEST
+
+static const char *const quiet[][2] = {
+    {"job.a", "group=g from=now"}, {"job.b", "group=g"}, {"job.*", "group=g"}};
+
+START_TEST(other_groups_do_not_warn)
+{
+    run_worker(quiet[_i][0], quiet[_i][1], 0);
+    ck_assert_int_eq(warnings, 0);
+}
+END_TEST
+
+START_TEST(job_that_has_left_the_history_causes_no_warning)
+{
+    evbus *bus = server_bus(server, NULL);
+    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, NULL), 0);
+    expect_connected(bus, SOON);
+    ck_assert_int_eq(server_command(server, "HSET evbus:history:{0}:latest evbus:events:old 1-1"),
+                     1);
+
+    must_subscribe(bus, "old", "group=g", handle_count, &handled);
+    must_close(bus);
+    ck_assert_int_eq(warnings, 0);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("group_skipped");
+    suite_use_fixture(set_up, tear_down);
+    suite_add(suite, NULL, only_the_first_worker_warns_and_the_remedy_works, 120);
+    suite_add_loop(suite, NULL, other_groups_do_not_warn, 120, EVB_COUNT(quiet));
+    suite_add(suite, NULL, job_that_has_left_the_history_causes_no_warning, 120);
+    return suite_run(suite, argc, argv);
+}
