@@ -147,6 +147,12 @@ int evb_pattern_check(const char *pattern, size_t length)
         return evb_fail(EVBUS_EINVAL,
                         "pattern has a comma at offset %td; give each pattern separately",
                         comma - pattern);
+    const char *space = memchr(pattern, ' ', length);
+    if (space)
+        return evb_fail(
+            EVBUS_EINVAL,
+            "pattern has a space at offset %td; remove it, or give each pattern separately",
+            space - pattern);
     for (size_t start = 0, i = 0; i <= length; i++) {
         if (i < length && pattern[i] != '.')
             continue;

@@ -370,7 +370,22 @@ static int unknown_flag(const struct getopt_tables *tables, const char *command,
     return cli_usage(command, "unknown flag %s%s", word, suggest(word, names, hint));
 }
 
-static int bad_flag(const struct getopt_tables *tables, const char *command, int letter, char *word)
+/* The flag of any command that getopt_long() has just refused as `word`, or NULL. */
+static const struct cli_flag *find_in_commands(const struct cli *cli, const char *word)
+{
+    const char *name = word + strspn(word, "-");
+    size_t length = strcspn(name, "=");
+
+    for (size_t i = 0; i < cli->command_count; i++)
+        for (const struct cli_flag *flag = cli->commands[i]->flags; flag && flag->letter; flag++)
+            if (optopt ? flag->letter == optopt
+                       : strncmp(flag->name, name, length) == 0 && !flag->name[length])
+                return flag;
+    return NULL;
+}
+
+static int bad_flag(const struct cli *cli, const struct getopt_tables *tables, const char *command,
+                    int letter, char *word)
 {
     int index = optopt ? find(tables, optopt) : -1;
     const struct cli_flag *flag = index >= 0 ? tables->flag[index] : NULL;
@@ -378,6 +393,11 @@ static int bad_flag(const struct getopt_tables *tables, const char *command, int
         return cli_usage(command, "--%s requires %s", flag->name, flag->value);
     if (flag)
         return cli_usage(command, "--%s takes no value", flag->name);
+    flag = command ? NULL : find_in_commands(cli, word);
+    if (flag && optopt)
+        return cli_usage(NULL, "-%c goes after the command", optopt);
+    if (flag)
+        return cli_usage(NULL, "--%s goes after the command", flag->name);
     if (optopt && optopt < CLI_LONG)
         return cli_usage(command, "unknown flag -%c", optopt);
     return unknown_flag(tables, command, word);
@@ -478,7 +498,7 @@ int cli_parse(struct cli *cli, const struct cli_command *command, int argc, char
     while (rc == 0 && (letter = getopt_long(argc, argv, tables.shorts, tables.longs, NULL)) != -1) {
         int index = find(&tables, letter);
         if (index < 0) {
-            cli->status = bad_flag(&tables, name, letter, argv[optind > 1 ? optind - 1 : 1]);
+            cli->status = bad_flag(cli, &tables, name, letter, argv[optind > 1 ? optind - 1 : 1]);
             return -1;
         }
         if (is_misplaced_url(tables.flag[index], optarg)) {

@@ -43,8 +43,10 @@ struct cli {
     int verbose;
     char **words; /* after cli_parse(): what is no flag; borrowed from argv */
     int count;
-    int status;     /* why cli_parse() or cli_open() said to stop */
-    unsigned where; /* which of -u, -s and -h were given: bits */
+    int status;                                /* why cli_parse() or cli_open() said to stop */
+    unsigned where;                            /* which of -u, -s and -h were given: bits */
+    const struct cli_command *const *commands; /* all of them, to recognize a misplaced flag */
+    size_t command_count;
 };
 
 struct cli_command {

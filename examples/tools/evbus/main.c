@@ -114,6 +114,8 @@ int main(int argc, char **argv)
     signals_init_pid_1();
     int status = cli_init(&cli);
     cli.program = argv[0];
+    cli.commands = commands;
+    cli.command_count = sizeof commands / sizeof commands[0];
     if (status == CLI_OK)
         status = dispatch(&cli, argc, argv);
     cli_fini(&cli);

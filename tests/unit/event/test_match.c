@@ -419,6 +419,7 @@ START_TEST(errors_show_the_character)
 {
     static const char *const rows[][2] = {{"a.b,c", "a comma at offset 3"},
                                           {"a.*,b.*", "a comma at offset 3"},
+                                          {"a.* b.*", "give each pattern separately"},
                                           {"a|b", "'|' at offset 1"},
                                           {"a\nb", "byte 0x0a at offset 1"}};
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
