@@ -6,6 +6,7 @@
 #include "base/rand.h"
 #include "features/admin/admin_job_row.h"
 #include "features/group/group_dead_store.h"
+#include "redis/history/page.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
@@ -247,11 +248,12 @@ static int find_letter(struct settle *call, const struct evb_reply *page)
     char type[EVB_TYPE_MAX + sizeof EVB_DEAD_SUFFIX];
     int rc = 0;
     snprintf(type, sizeof type, "%s%s", call->type, EVB_DEAD_SUFFIX);
-    for (size_t i = EVB_PAGE_HEAD; i < page->count && rc == 0; i += 3) {
-        const char *its_type = evb_admin_type_of(&call->base, page->item[i + 1]->text);
+    for (size_t i = 0; i < evb_page_row_count(page) && rc == 0; i++) {
+        struct evb_page_row row = evb_page_row(page, i);
+        const char *its_type = evb_admin_type_of(&call->base, row.channel->text);
         evbus_event *letter = NULL;
         if (its_type && strcmp(its_type, type) == 0)
-            rc = evb_job_decode(page->item[i + 2], type, true, &letter);
+            rc = evb_job_decode(row.envelope, type, true, &letter);
         if (letter && strcmp(evbus_event_id(letter), call->id) == 0) {
             rc = prepare(call, letter, "evbus_job_run", call->retries);
             rc = rc == 0 ? 1 : rc;
@@ -267,14 +269,14 @@ static void take_letter(struct evb_admin *base, const struct evb_reply *page)
     int rc = evb_stream_is_page(page)
                  ? find_letter(call, page)
                  : evb_fail(EVBUS_EPARSE, "protocol error: malformed page of dead letters");
-    bool has_more = rc == 0 && strcmp(page->item[0]->text, "more") == 0;
+    bool has_more = rc == 0 && evb_page_has_status(page, "more");
     if (rc < 0 || (rc == 0 && !has_more && call->in_history) || evb_admin_is_given_up(base)) {
         evb_admin_end(base, rc < 0 ? rc : 0);
         return;
     }
     call->in_history |= !has_more;
     snprintf(call->from, sizeof call->from, "%s%s", has_more ? "(" : "+",
-             has_more ? page->item[2]->text : "");
+             has_more ? page->item[EVB_PAGE_LAST]->text : "");
     evb_admin_go(base);
 }
 

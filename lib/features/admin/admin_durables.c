@@ -17,6 +17,7 @@
 #include "base/json_write.h"
 #include "features/admin/admin_holder.h"
 #include "features/admin/admin_rows.h"
+#include "redis/history/page.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
@@ -280,14 +281,14 @@ static int take_lag(struct durables *all, const struct evb_reply *reply)
 {
     struct row *row = all->rows.row[all->next++];
     struct evb_position last, first;
-    if (!evb_stream_is_page(reply) ||
-        !evb_position_read(reply->item[2]->text, reply->item[2]->length, &last))
+    if (!evb_stream_is_page(reply) || !evb_position_read(reply->item[EVB_PAGE_LAST]->text,
+                                                         reply->item[EVB_PAGE_LAST]->length, &last))
         return evb_admin_malformed("durable subscriptions");
     const struct evb_reply *entry =
-        reply->count > EVB_PAGE_HEAD ? reply->item[EVB_PAGE_HEAD] : NULL;
+        evb_page_row_count(reply) > 0 ? evb_page_row(reply, 0).last : NULL;
     if (entry && !evb_position_read(entry->text, entry->length, &first))
         return evb_admin_malformed("durable subscriptions");
-    row->trimmed = is_trimmed(row, reply->item[1]->text, entry ? first.n : last.n + 1);
+    row->trimmed = is_trimmed(row, reply->item[EVB_PAGE_EPOCH]->text, entry ? first.n : last.n + 1);
     if (!entry)
         return 0;
     row->lag_events = last.n > first.n ? (int64_t)(last.n - first.n + 1) : 1;

@@ -13,6 +13,7 @@
 #include "features/admin/admin_registry.h"
 #include "features/admin/admin_rows.h"
 #include "features/query/query.h"
+#include "redis/history/page.h"
 #include "redis/shard/access.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -330,21 +331,22 @@ static bool ask_scheduled(struct jobs *all)
 /* See list_scheduled.lua. */
 static int take_scheduled(struct jobs *all, const struct evb_reply *reply)
 {
-    const struct evb_reply *last = reply->item[2];
-    bool has_more = strcmp(reply->item[0]->text, "more") == 0;
+    const struct evb_reply *last = reply->item[EVB_PAGE_LAST];
+    bool has_more = evb_page_has_status(reply, "more");
     struct evb_position at;
     int rc = 0;
-    add_scanned(all, reply->item[3]);
-    for (size_t i = EVB_PAGE_HEAD; i < reply->count && rc == 0; i += 3) {
+    add_scanned(all, reply->item[EVB_PAGE_COUNT]);
+    for (size_t i = 0; i < evb_page_row_count(reply) && rc == 0; i++) {
         if (all->count == all->query.limit) {
-            last = reply->item[i - 3];
+            last = evb_page_row(reply, i - 1).last;
             has_more = true;
             break;
         }
-        const char *type = evb_admin_type_of(&all->base, reply->item[i + 1]->text);
+        struct evb_page_row entry = evb_page_row(reply, i);
+        const char *type = evb_admin_type_of(&all->base, entry.channel->text);
         struct evb_job_row row = {.state = EVB_JOB_SCHEDULED,
-                                  .due_ms = strtoll(reply->item[i]->text, NULL, 10)};
-        rc = type ? add_event(all, &row, reply->item[i + 2], type) : 0;
+                                  .due_ms = strtoll(entry.last->text, NULL, 10)};
+        rc = type ? add_event(all, &row, entry.envelope, type) : 0;
     }
     if (rc != 0 || !has_more) {
         advance(all);
@@ -453,19 +455,20 @@ static void add_letter(struct jobs *all, const evbus_event *letter, const char *
 /* See list_letters.lua. */
 static int take_letters(struct jobs *all, const struct evb_reply *reply)
 {
-    add_scanned(all, reply->item[3]);
-    for (size_t i = EVB_PAGE_HEAD; i < reply->count; i += 3) {
-        const char *type = evb_admin_type_of(&all->base, reply->item[i + 1]->text);
+    add_scanned(all, reply->item[EVB_PAGE_COUNT]);
+    for (size_t i = 0; i < evb_page_row_count(reply); i++) {
+        struct evb_page_row entry = evb_page_row(reply, i);
+        const char *type = evb_admin_type_of(&all->base, entry.channel->text);
         evbus_event *letter;
         if (!type)
             continue;
-        if (evb_job_decode(reply->item[i + 2], type, true, &letter) != 0)
+        if (evb_job_decode(entry.envelope, type, true, &letter) != 0)
             return EVBUS_ENOMEM;
         add_letter(all, letter, type);
         evbus_event_unref(letter);
     }
-    if (strcmp(reply->item[0]->text, "more") == 0)
-        return set_place(all, reply->item[2]->text);
+    if (evb_page_has_status(reply, "more"))
+        return set_place(all, reply->item[EVB_PAGE_LAST]->text);
     advance(all);
     return 0;
 }

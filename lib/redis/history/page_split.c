@@ -4,12 +4,9 @@
 #include "event/match.h"
 #include <string.h>
 
-enum { POSITION, CHANNEL, ENVELOPE, ROW_ITEMS };
-
-struct row { /* an event, or consecutive events that Redis has left out */
+struct row {
+    struct evb_page_row items;
     struct evb_position first, last;
-    struct evb_reply **item; /* borrowed */
-    bool is_left_out;
 };
 
 struct evb_page_split {
@@ -20,18 +17,12 @@ struct evb_page_split {
     struct row rows[];
 };
 
-static struct evb_reply *first_position(const struct row *row)
+static bool read_row(struct row *row, struct evb_page_row items)
 {
-    return row->item[row->is_left_out ? ENVELOPE : POSITION];
-}
-
-static bool read_row(struct row *row, struct evb_reply **item)
-{
-    row->item = item;
-    row->is_left_out = item[CHANNEL]->length == 0;
-    if (!evb_position_read(item[POSITION]->text, item[POSITION]->length, &row->last))
+    row->items = items;
+    if (!evb_position_read(items.last->text, items.last->length, &row->last))
         return false;
-    if (!evb_position_read(first_position(row)->text, first_position(row)->length, &row->first))
+    if (!evb_position_read(items.first->text, items.first->length, &row->first))
         row->first = row->last;
     return true;
 }
@@ -44,7 +35,7 @@ size_t evb_page_literal_length(const struct evb_page_request *request)
 struct evb_page_split *evb_page_split_new(const struct evb_reply *page)
 {
     struct evb_page_split *split =
-        evb_calloc(1, sizeof *split + page->count / ROW_ITEMS * sizeof(struct row));
+        evb_calloc(1, sizeof *split + evb_page_row_count(page) * sizeof(struct row));
     struct evb_reply **items = split ? evb_calloc(page->count, sizeof(struct evb_reply *)) : NULL;
     if (!items) {
         evb_free(split);
@@ -55,8 +46,8 @@ struct evb_page_split *evb_page_split_new(const struct evb_reply *page)
     split->result = (struct evb_reply){.kind = EVB_REPLY_ARRAY, .text = "", .item = items};
     split->more = (struct evb_reply){.kind = EVB_REPLY_STRING, .text = "more", .length = 4};
     split->no_channel = (struct evb_reply){.kind = EVB_REPLY_STRING, .text = ""};
-    for (size_t i = EVB_PAGE_HEAD; i < page->count; i += ROW_ITEMS)
-        if (read_row(&split->rows[split->count], &page->item[i]))
+    for (size_t i = 0; i < evb_page_row_count(page); i++)
+        if (read_row(&split->rows[split->count], evb_page_row(page, i)))
             split->count++;
     return split;
 }
@@ -70,7 +61,7 @@ void evb_page_split_free(struct evb_page_split *split)
 
 static bool is_last_page(const struct evb_page_split *split)
 {
-    return strcmp(split->page->item[0]->text, "end") == 0;
+    return evb_page_has_status(split->page, "end");
 }
 
 /* `row` is the reader's first. Entries that are left out do not show whether a position among them
@@ -80,14 +71,15 @@ static bool covers(const struct evb_page_split *split, const struct evb_page_req
 {
     if (row == split->rows + split->count)
         return is_last_page(split);
-    return !row->is_left_out || request->is_confirmed ||
+    return !row->items.is_left_out || request->is_confirmed ||
            evb_position_compare(row->first, request->start) > 0;
 }
 
 static void add_event(struct evb_reply *result, const struct row *row)
 {
-    for (int i = 0; i < ROW_ITEMS; i++)
-        result->item[result->count++] = row->item[i];
+    result->item[result->count++] = row->items.last;
+    result->item[result->count++] = row->items.channel;
+    result->item[result->count++] = row->items.envelope;
 }
 
 /* As in read.lua, only consecutive entries share a row, so that the reader notices a gap. */
@@ -95,11 +87,11 @@ static void leave_out(struct evb_page_split *split, const struct row *row, bool 
 {
     struct evb_reply *result = &split->result;
     if (!follows_left_out || row->first.n != row[-1].last.n + 1) {
-        result->item[result->count + CHANNEL] = &split->no_channel;
-        result->item[result->count + ENVELOPE] = first_position(row);
-        result->count += ROW_ITEMS;
+        result->item[result->count + EVB_ROW_CHANNEL] = &split->no_channel;
+        result->item[result->count + EVB_ROW_ENVELOPE] = row->items.first;
+        result->count += EVB_ROW_ITEMS;
     }
-    result->item[result->count - ROW_ITEMS + POSITION] = row->item[POSITION];
+    result->item[result->count - EVB_ROW_ITEMS + EVB_ROW_POSITION] = row->items.last;
 }
 
 const struct evb_reply *evb_page_split_for(struct evb_page_split *split,
@@ -119,9 +111,9 @@ const struct evb_reply *evb_page_split_for(struct evb_page_split *split,
     size_t literal = evb_page_literal_length(request); /* rejects most rows cheaply */
     bool has_left_out = false;
     for (int64_t room = request->most; row < end && room > 0; row++) {
-        const struct evb_reply *channel = row->item[CHANNEL];
+        const struct evb_reply *channel = row->items.channel;
         bool is_wanted = (request->seeks && result->count == EVB_PAGE_HEAD) ||
-                         (!row->is_left_out && channel->length >= prefix + literal &&
+                         (!row->items.is_left_out && channel->length >= prefix + literal &&
                           memcmp(channel->text + prefix, request->pattern, literal) == 0 &&
                           evb_pattern_matches(request->pattern, length, channel->text + prefix,
                                               channel->length - prefix));
@@ -134,6 +126,6 @@ const struct evb_reply *evb_page_split_for(struct evb_page_split *split,
     }
 
     if (row < end || (has_left_out && !is_last_page(split))) /* "large" is about the last row */
-        result->item[0] = &split->more;
+        result->item[EVB_PAGE_STATUS] = &split->more;
     return result;
 }

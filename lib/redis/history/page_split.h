@@ -4,7 +4,7 @@
  */
 #ifndef EVB_REDIS_PAGE_SPLIT_H
 #define EVB_REDIS_PAGE_SPLIT_H
-#include "redis/history/stream.h"
+#include "redis/history/page.h"
 
 struct evb_page_request {
     const char *prefix, *pattern; /* borrowed: the channel prefix, and the wanted types */

@@ -199,11 +199,12 @@ static void send_waiting(struct evb_read_queue *queue)
 /* Half of the page's entries, so that a reader advances by at least the other half of the next. */
 static uint64_t reach_after(const struct evb_reply *page)
 {
-    if (page->count == EVB_PAGE_HEAD || strcmp(page->item[0]->text, "end") == 0)
+    size_t rows = evb_page_row_count(page);
+    if (rows == 0 || evb_page_has_status(page, "end"))
         return EVB_READ_REACH;
-    bool is_left_out = page->item[EVB_PAGE_HEAD + 1]->length == 0;
-    const struct evb_reply *first = page->item[EVB_PAGE_HEAD + (is_left_out ? 2 : 0)];
-    const struct evb_reply *last = page->item[page->count - 3];
+
+    const struct evb_reply *first = evb_page_row(page, 0).first;
+    const struct evb_reply *last = evb_page_row(page, rows - 1).last;
     struct evb_position from = {0}, to = {0};
     evb_position_read(first->text, first->length, &from);
     evb_position_read(last->text, last->length, &to);
@@ -311,17 +312,6 @@ bool evb_read_queue_allows_pipelining(const struct evb_read_queue *queue)
 }
 
 /* ---- measuring ---- */
-
-struct evb_page_size evb_page_size_of(const struct evb_reply *page)
-{
-    enum { ROW_BYTES = 64 };
-    struct evb_page_size size = {0, 0};
-    for (size_t i = EVB_PAGE_HEAD; i < page->count; i += 3) {
-        size.bytes += (int64_t)(page->item[i + 1]->length + page->item[i + 2]->length) + ROW_BYTES;
-        size.events += page->item[i + 1]->length > 0;
-    }
-    return size;
-}
 
 struct evb_sent evb_page_sent_now(const struct evb_asks *asks)
 {

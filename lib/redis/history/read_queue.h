@@ -59,12 +59,6 @@ void evb_read_queue_add(struct evb_read_queue *queue, struct evb_read *read);
 bool evb_read_queue_allows_pipelining(const struct evb_read_queue *queue);
 
 /* Measurements for pacing.h, of any page. */
-struct evb_page_size {
-    int64_t bytes;  /* as read.lua counts them */
-    int64_t events; /* not counting those left out */
-};
-
-struct evb_page_size evb_page_size_of(const struct evb_reply *page);
 struct evb_sent evb_page_sent_now(const struct evb_asks *asks);
 struct evb_transfer evb_page_transfer(const struct evb_asks *asks, int64_t bytes,
                                       struct evb_sent sent);
