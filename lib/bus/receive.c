@@ -599,6 +599,21 @@ enum evb_taken evb_receive_entry(struct evb_partition *part, struct evb_position
     return deliver_once(part, event, EVB_FROM_HISTORY | (echo ? EVB_ECHO : 0), NULL);
 }
 
+/* Subscriptions that share a page get the same event, as they do when it arrives live. */
+static int decode_entry_once(struct evb_partition *part, struct evb_position at,
+                             const struct evb_reply *channel, const struct evb_reply *envelope,
+                             evbus_event **event)
+{
+    *event = evb_read_queue_find_event(&part->redis.reads, at);
+    if (*event)
+        return 0;
+
+    int rc = evb_receive_decode_entry(part, at, channel, envelope, event);
+    if (*event)
+        evb_read_queue_share_event(&part->redis.reads, *event);
+    return rc;
+}
+
 enum evb_taken evb_receive_entry_for(struct evb_partition *part, const evbus_sub *sub,
                                      struct evb_position at, const struct evb_reply *channel,
                                      const struct evb_reply *envelope, unsigned *how,
@@ -613,7 +628,7 @@ enum evb_taken evb_receive_entry_for(struct evb_partition *part, const evbus_sub
         !evb_pattern_matches(entry->pattern, entry->slot.length, type, length) ||
         (is_echo(bus, envelope) && !sub->by_position))
         return EVB_TAKEN;
-    int rc = evb_receive_decode_entry(part, at, channel, envelope, event);
+    int rc = decode_entry_once(part, at, channel, envelope, event);
     if (rc == EVBUS_ETOOBIG)
         tell_large(part, channel, envelope, (int64_t)at.ms, sub);
     if (!*event)

@@ -1,8 +1,8 @@
 /* read_queue.c - see read_queue.h. DESIGN.md gives the reasons for the constants. */
 #include "redis/history/read_queue.h"
 #include "base/clock.h"
-#include "base/map.h"
 #include "base/minmax.h"
+#include "event/event.h"
 #include <string.h>
 
 enum { READS_LEAST = 4, SHARERS_MOST = 1024, CANDIDATES_MOST = 4096 };
@@ -211,6 +211,11 @@ static uint64_t reach_after(const struct evb_reply *page)
     return to.n > from.n ? (to.n - from.n) / 2 : 0;
 }
 
+static void unref_event(void *event)
+{
+    evbus_event_unref(event);
+}
+
 /* A read that the page does not cover goes first again. Its reach is halved, so it ends
  * up with a page that begins at its own start. */
 static void deliver_page(struct evb_read_command *command, const struct evb_reply *page)
@@ -218,6 +223,10 @@ static void deliver_page(struct evb_read_command *command, const struct evb_repl
     struct evb_page_split *split = command->is_shared ? evb_page_split_new(page) : NULL;
     if (command->is_shared && !split)
         return;
+
+    struct evb_map decoded;
+    evb_map_init(&decoded);
+    command->queue->decoded = split ? &decoded : NULL;
 
     uint64_t reach = reach_after(page);
     struct evb_node uncovered;
@@ -237,6 +246,9 @@ static void deliver_page(struct evb_read_command *command, const struct evb_repl
         }
     }
     evb_list_prepend(&command->queue->waiting, &uncovered);
+
+    command->queue->decoded = NULL;
+    evb_map_fini(&decoded, unref_event);
     evb_page_split_free(split);
 }
 
@@ -309,6 +321,26 @@ bool evb_read_queue_allows_pipelining(const struct evb_read_queue *queue)
 {
     return evb_list_empty(&queue->waiting) &&
            queue->pipelined < limit_of(queue) * EVB_PIPELINE_DEPTH;
+}
+
+/* ---- sharing events ---- */
+
+evbus_event *evb_read_queue_find_event(const struct evb_read_queue *queue, struct evb_position at)
+{
+    if (!queue->decoded)
+        return NULL;
+    return evbus_event_ref(evb_map_get(queue->decoded, (const char *)&at, sizeof at));
+}
+
+/* Without memory for the map, the next reader decodes the event again. */
+void evb_read_queue_share_event(struct evb_read_queue *queue, evbus_event *event)
+{
+    if (!queue->decoded)
+        return;
+
+    const struct evb_position *at = &event->position;
+    if (evb_map_put(queue->decoded, (const char *)at, sizeof *at, event) == 0)
+        evbus_event_ref(event);
 }
 
 /* ---- measuring ---- */

@@ -6,6 +6,7 @@
  */
 #ifndef EVB_REDIS_READ_QUEUE_H
 #define EVB_REDIS_READ_QUEUE_H
+#include "base/map.h"
 #include "redis/history/pacing.h"
 #include "redis/history/page_split.h"
 
@@ -50,6 +51,8 @@ struct evb_read_queue {
     int64_t budget;          /* bytes of a shared page */
     int64_t cut_ms;          /* monotonic: when one was last lost with its connection; 0: never */
     int64_t capped_until_ms; /* monotonic: the budget does not grow before */
+    /* The events of the shared page that is being delivered, by position. NULL: there is none. */
+    struct evb_map *decoded;
 };
 
 void evb_read_queue_init(struct evb_read_queue *queue, struct evb_stream *stream,
@@ -57,6 +60,12 @@ void evb_read_queue_init(struct evb_read_queue *queue, struct evb_stream *stream
 /* Sends the read now or in its turn. A read that already waits keeps its turn. */
 void evb_read_queue_add(struct evb_read_queue *queue, struct evb_read *read);
 bool evb_read_queue_allows_pipelining(const struct evb_read_queue *queue);
+
+/* The readers of a shared page also share its events. Returns a reference to the event that an
+ * earlier reader of the current page has decoded, or NULL. */
+evbus_event *evb_read_queue_find_event(const struct evb_read_queue *queue, struct evb_position at);
+/* Keeps an event that was not found for the page's later readers, if the page is shared. */
+void evb_read_queue_share_event(struct evb_read_queue *queue, evbus_event *event);
 
 /* Measurements for pacing.h, of any page. */
 struct evb_sent evb_page_sent_now(const struct evb_asks *asks);
