@@ -1,15 +1,25 @@
 /* message.c - shared text. */
 #include "message.h"
+#include "map.h"
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+struct message_key {
+    struct map_node node; /* first */
+    struct message *message;
+    char text[];
+};
+
+static struct map shared;
 
 struct message *message_new(const char *text, size_t length)
 {
     struct message *message = malloc(sizeof *message + length + 1);
     if (!message)
         return NULL;
+    message->key = NULL;
     message->refs = 1;
     message->length = length;
     message->queued = 0;
@@ -51,8 +61,35 @@ struct message *message_ref(struct message *message)
 
 void message_unref(struct message *message)
 {
-    if (message && --message->refs == 0)
-        free(message);
+    if (!message || --message->refs > 0)
+        return;
+
+    if (message->key) {
+        map_remove(&shared, &message->key->node);
+        free(message->key);
+    }
+    free(message);
+}
+
+void message_share(struct message *message, const char *key)
+{
+    size_t room = strlen(key) + 1;
+    struct message_key *entry = message ? malloc(sizeof *entry + room) : NULL;
+    if (!entry)
+        return;
+
+    entry->message = message;
+    memcpy(entry->text, key, room);
+    if (map_add(&shared, &entry->node, entry->text) == 0)
+        message->key = entry;
+    else
+        free(entry);
+}
+
+struct message *message_find(const char *key)
+{
+    const struct message_key *entry = (struct message_key *)map_find(&shared, key);
+    return entry ? message_ref(entry->message) : NULL;
 }
 
 /* Line breaks in JSON stand between values only, where a space means the same. */

@@ -9,8 +9,9 @@
 #include <stddef.h>
 
 struct message {
-    int refs;
     size_t length;
+    struct message_key *key; /* owned; NULL: message_find() does not find it */
+    int refs;
     int queued;    /* in so many backlogs */
     bool in_burst; /* it counts against the memory for bursts */
     bool has_id;   /* a client can resume after it */
@@ -23,6 +24,10 @@ struct message *message_print(const char *format, ...) __attribute__((format(pri
 struct message *message_json_take(json_t *json);
 struct message *message_ref(struct message *message);
 void message_unref(struct message *message);
+
+/* Lets message_find() return the message until it is freed. Without memory, this does nothing. */
+void message_share(struct message *message, const char *key);
+struct message *message_find(const char *key); /* a new reference, or NULL */
 
 /* The event as JSON on one line; must be released with evbus_string_free(). */
 char *event_line(const evbus_event *event);

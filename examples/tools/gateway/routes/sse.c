@@ -61,8 +61,10 @@ static struct message *reason_message(const char *fields, const char *name, cons
     return message;
 }
 
-static void on_joined(struct client *client, struct topic *topic, const char *refusal)
+static void on_joined(const struct interest *interest, const char *refusal)
 {
+    struct client *client = interest->client;
+    const struct topic *topic = interest->topic;
     if (!client->has_id && topic->stream.id[0])
         client_send_take(client,
                          client->kind->event(client->gateway, topic, NULL, topic->stream.id));
@@ -135,20 +137,6 @@ static bool read_place(struct request *request, char *place, size_t room)
     return stream_is_id(text) && (size_t)snprintf(place, room, "%s", text) < room;
 }
 
-/* A history that is not kept cannot be gone on with, which the client is told. */
-static bool join(struct client *client, const char *pattern, const char *place)
-{
-    struct hub *hub = client->gateway->hub;
-    if (hub_join(hub, client, TOPIC_STREAM, pattern, place[0] ? place : NULL))
-        return true;
-    if (!place[0] || evbus_last_code() != EVBUS_ENOTSUP ||
-        !hub_join(hub, client, TOPIC_STREAM, pattern, NULL))
-        return false;
-    client->has_id = false;
-    client_send_take(client, notice_message("gap", "{\"cause\":\"no-history\"}"));
-    return true;
-}
-
 /* The connection belongs to a client from now on, and the request is over. */
 static void become_client(struct request *request, const char *pattern, const char *place)
 {
@@ -158,8 +146,7 @@ static void become_client(struct request *request, const char *pattern, const ch
         request_refuse(request, 503, "out of memory");
         return;
     }
-    client->has_id = place[0] != '\0';
-    if (!join(client, pattern, place)) {
+    if (!hub_join(request->gateway->hub, client, TOPIC_STREAM, pattern, place[0] ? place : NULL)) {
         request_refuse_error(request, evbus_last_code(), evbus_last_error());
         client_free(client);
         return;

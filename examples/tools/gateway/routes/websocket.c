@@ -3,6 +3,8 @@
  *
  * A client sends {"type":"subscribe","task_id":ID} or {"type":"subscribe","pattern":PATTERN}, the
  * same with "unsubscribe", {"type":"token","token":TOKEN} and {"type":"ping"}.
+ *
+ * With "lastEventId", a subscription shares the topic of event streams, and its messages have ids.
  */
 #include "websocket.h"
 #include "../base/member.h"
@@ -56,13 +58,32 @@ static bool has_typed_id(const evbus_event *event, const char *id)
     return false;
 }
 
+/* `quoted`: the pattern as a JSON string. */
+static struct message *pattern_message(const char *quoted, const evbus_event *event, const char *id)
+{
+    char *line = event ? event_line(event) : NULL;
+    struct message *message = NULL;
+    if (!event)
+        message = message_print("{\"type\":\"position\",\"pattern\":%s,\"lastEventId\":\"%s\"}",
+                                quoted, id);
+    else if (line && id)
+        message =
+            message_print("{\"type\":\"event\",\"pattern\":%s,\"lastEventId\":\"%s\",\"event\":%s}",
+                          quoted, id, line);
+    else if (line)
+        message = message_print("{\"type\":\"event\",\"pattern\":%s,\"event\":%s}", quoted, line);
+
+    if (message)
+        message->has_id = id != NULL;
+    evbus_string_free(line);
+    return message;
+}
+
 static struct message *event_message(const struct gateway *gateway, const struct topic *topic,
                                      const evbus_event *event, const char *id)
 {
-    (void)id;
     json_t *name = json_string(topic_name(topic));
     char *quoted = name ? json_dumps(name, JSON_ENCODE_ANY) : NULL;
-    char *line = topic->kind == TOPIC_PATTERN ? event_line(event) : NULL;
     struct message *message = NULL;
     if (topic->kind == TOPIC_GENERAL)
         message = message_print("{\"type\":\"general_update\",\"data\":%s}", data_of(event));
@@ -73,9 +94,8 @@ static struct message *event_message(const struct gateway *gateway, const struct
                               ? topic_name(topic)
                               : quoted,
                           data_of(event));
-    else if (line && quoted)
-        message = message_print("{\"type\":\"event\",\"pattern\":%s,\"event\":%s}", quoted, line);
-    evbus_string_free(line);
+    else if (quoted)
+        message = pattern_message(quoted, event, id);
     free(quoted);
     json_decref(name);
     return message;
@@ -86,19 +106,31 @@ static struct message *notice_message(const char *name, const char *json)
     return message_print("{\"type\":\"%s\",\"data\":%s}", name, json);
 }
 
-static const char *field_of(const struct topic *topic)
+static const char *field_of(enum topic_kind kind)
 {
-    return topic->kind == TOPIC_TASK ? "task_id" : "pattern";
+    return kind == TOPIC_TASK ? "task_id" : "pattern";
 }
 
-static void on_joined(struct client *client, struct topic *topic, const char *refusal)
+static void send_refusal(struct client *client, enum topic_kind kind, const char *name,
+                         const char *reason)
 {
-    json_t *reason = refusal ? json_string(refusal) : NULL;
+    send_json_take(client, json_pack("{s:s, s:o*, s:s}", "type", "error", "error",
+                                     json_string(reason), field_of(kind), name));
+}
+
+static void on_joined(const struct interest *interest, const char *refusal)
+{
+    struct client *client = interest->client;
+    const struct topic *topic = interest->topic;
+    if (topic->stream.id[0] && !interest->replay) { /* a replay has not reached that id */
+        client->has_id = true; /* from now on, a full backlog must not drop messages */
+        client_send_take(client, event_message(client->gateway, topic, NULL, topic->stream.id));
+    }
+
     if (refusal)
-        send_json_take(client, json_pack("{s:s, s:o*, s:s}", "type", "error", "error", reason,
-                                         field_of(topic), topic_name(topic)));
+        send_refusal(client, topic->kind, topic_name(topic), refusal);
     else if (topic->kind != TOPIC_GENERAL)
-        send_json_take(client, json_pack("{s:s, s:s}", "type", "subscribed", field_of(topic),
+        send_json_take(client, json_pack("{s:s, s:s}", "type", "subscribed", field_of(topic->kind),
                                          topic_name(topic)));
 }
 
@@ -161,21 +193,43 @@ static const char *subject_of(struct client *client, const json_t *message, enum
     return NULL;
 }
 
+/* All tasks share one type, so each client that resumed a task would read the updates of all. */
+static void subscribe_with_ids(struct client *client, enum topic_kind kind, const char *name,
+                               const json_t *last_id)
+{
+    const char *id = json_is_null(last_id) ? "" : json_string_value(last_id);
+    if (kind == TOPIC_TASK)
+        send_refusal(client, kind, name,
+                     "a task_id cannot resume: publish a type for each task, such as task.7, and "
+                     "subscribe to that pattern");
+    else if (!id || (id[0] && !stream_is_id(id)))
+        send_refusal(client, kind, name,
+                     "lastEventId is invalid: send the last one that this subscription received, "
+                     "or \"\" to start now");
+    else if (!hub_join(client->gateway->hub, client, TOPIC_STREAM, name, id[0] ? id : NULL))
+        send_refusal(client, kind, name,
+                     redact_error(&client->access, evbus_last_code(), evbus_last_error()));
+}
+
 static void on_subscribe(struct client *client, const json_t *message)
 {
     char name[NAME_MOST], why[REFUSAL_ROOM];
     enum topic_kind kind;
+    const json_t *last_id = json_object_get(message, "lastEventId");
     int most = client->gateway->settings.subscriptions;
     if (!subject_of(client, message, &kind, name, sizeof name))
         return;
     if (guard_subscription(&client->access, kind, name, why, sizeof why)) {
         send_error(client, why);
-    } else if (client->interest_count >= most) {
+    } else if (client->interest_count >= most &&
+               !hub_find(client->gateway->hub, client, kind, name)) {
         snprintf(why, sizeof why,
                  "there are %d subscriptions, and --subscriptions allows no more: "
                  "unsubscribe from some, or use a pattern",
                  most);
         send_error(client, why);
+    } else if (last_id) {
+        subscribe_with_ids(client, kind, name, last_id);
     } else if (!hub_join(client->gateway->hub, client, kind, name, NULL)) {
         send_error(client, redact_error(&client->access, evbus_last_code(), evbus_last_error()));
     }
@@ -187,9 +241,10 @@ static void on_unsubscribe(struct client *client, const json_t *message)
     enum topic_kind kind;
     if (!subject_of(client, message, &kind, name, sizeof name))
         return;
-    hub_leave(client->gateway->hub, client, kind, name);
-    send_json_take(client, json_pack("{s:s, s:s}", "type", "unsubscribed",
-                                     kind == TOPIC_TASK ? "task_id" : "pattern", name));
+    struct interest *interest = hub_find(client->gateway->hub, client, kind, name);
+    if (interest)
+        hub_leave(client->gateway->hub, interest);
+    send_json_take(client, json_pack("{s:s, s:s}", "type", "unsubscribed", field_of(kind), name));
 }
 
 static void on_token(struct client *client, const json_t *message)

@@ -6,6 +6,7 @@
  */
 #include "client.h"
 #include "../core/redact.h"
+#include "replay.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -260,6 +261,13 @@ static struct message *next_message(struct client *client)
     return client->count > 0 ? take_first(client) : NULL;
 }
 
+static bool is_half_empty(const struct client *client)
+{
+    const struct settings *settings = &client->gateway->settings;
+    return !client->closing && client->count < settings->queue_events / 2 &&
+           client->bytes < (size_t)settings->queue_bytes / 2;
+}
+
 void client_write(struct client *client)
 {
     struct message *message;
@@ -268,21 +276,16 @@ void client_write(struct client *client)
         client->has_id |= message->has_id;
         message_unref(message);
         client->gateway->figures.messages_sent++;
+        if (client->replay_count > 0)
+            replays_refill(client);
     }
     client->waiting_since_ms = now_ms();
-    if (client_has_room(client))
+    if (is_half_empty(client))
         client->burst_since_ms = 0;
     if (client->count > 0 || client->lost > 0)
         connection_want_write(client->connection);
     else if (client->closing)
         connection_close(client->connection, client->closing);
-}
-
-bool client_has_room(const struct client *client)
-{
-    const struct settings *settings = &client->gateway->settings;
-    return !client->closing && client->count < settings->queue_events / 2 &&
-           client->bytes < (size_t)settings->queue_bytes / 2;
 }
 
 /* If its socket has room, a client is waiting for the gateway, which may have been paused. */

@@ -20,7 +20,7 @@ struct client_kind {
     /* Something about the stream itself: "lost", "gap" or "closing", with an object. */
     struct message *(*notice)(const char *name, const char *json);
     /* From now on nothing is missed; or `refusal` says why Redis refuses the subscription. */
-    void (*joined)(struct client *client, struct topic *topic, const char *refusal);
+    void (*joined)(const struct interest *interest, const char *refusal);
     void (*keep_alive)(struct client *client); /* every 15 seconds */
 };
 
@@ -35,7 +35,8 @@ struct client {
     struct link turn;           /* among those whose keep_alive() is due in the same second */
     struct interest *interests; /* owned by the hub */
     int interest_count;
-    uint64_t gap; /* the hub's number of the last one that it received */
+    int replay_count; /* of the interests that are reading the history now */
+    uint64_t gap;     /* the hub's number of the last one that it received */
     /* its queue */
     struct message **ring; /* owned: settings.queue_events of them, or more in a burst */
     struct link backlog;   /* among those whose queue clients_check() has to look at */
@@ -65,9 +66,8 @@ void client_send_gap(struct client *client, const char *json);
 void client_close_if_expired(struct client *client); /* client_send() does this first */
 /* Says why, and closes the connection as soon as what waits has been written. */
 void client_close(struct client *client, const char *why);
-void client_cut(struct client *client);            /* now: what was written may never arrive */
-void client_write(struct client *client);          /* its connection has room */
-bool client_has_room(const struct client *client); /* for half of its queue */
+void client_cut(struct client *client);   /* now: what was written may never arrive */
+void client_write(struct client *client); /* its connection has room */
 /* Once a second: sends pings, ends bursts that last too long, and closes clients that read nothing. */
 void clients_check(struct gateway *gateway);
 void clients_close_all(struct gateway *gateway, const char *why);

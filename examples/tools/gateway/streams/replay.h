@@ -7,11 +7,14 @@
 #include "hub.h"
 
 bool replays_init(struct hub *hub); /* false: no memory */
-/* 0, or -1 with evbus_last_error(): then the interest is live. */
-int replay_start(struct hub *hub, struct interest *interest, const char *id);
+/* 0, or a code as for stream_open(): then the interest is live. The replay may have to wait for
+ * others of its client. */
+int replay_start(struct interest *interest, const char *id);
 void replay_free(struct replay *replay);
-/* Sends what its client has room for, and frees the replay if it has caught up. */
+void replays_start_next(struct client *client); /* after replay_free(), if the client stays */
+/* Queues a message if the client has none, and frees the replay if it has caught up. */
 void replay_read(struct replay *replay);
+void replays_refill(struct client *client);    /* the same for all of a client */
 void replays_read(struct hub *hub, int count); /* up to `count` of them, in turn */
 
 #endif
