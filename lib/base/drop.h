@@ -123,9 +123,10 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
 
     /* On the way to a handler. */
     const evbus_sub *sub;
-    const void *group;       /* of a dead letter without `sub`; only compared */
-    const char *reason;      /* that the program gave for a failure */
-    int64_t size, max_bytes; /* of the event that arrived at a backlog, and that backlog's limit */
+    const evbus_queue *queue; /* that has discarded events, if there is no `sub` */
+    const void *group;        /* of a dead letter without `sub`; only compared */
+    const char *reason;       /* that the program gave for a failure */
+    int64_t size, max_bytes;  /* of the event that arrived at a backlog, and that backlog's limit */
 
     const evbus_event *failed; /* the event that a handler or consumer has failed with */
 };

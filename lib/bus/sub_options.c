@@ -12,6 +12,7 @@ enum { POLL_LEAST_MS = 10, POLL_MOST_MS = 86400000 };
 enum {
     HANDLER = EVB_DOOR_HANDLER,
     PULLED = EVB_DOOR_QUEUE_SUB,
+    QUEUE = EVB_DOOR_QUEUE,
     SUBS = EVB_DOOR_HANDLER | EVB_DOOR_QUEUE_SUB,
     ALL = EVB_DOOR_HANDLER | EVB_DOOR_QUEUE_SUB | EVB_DOOR_QUEUE /* the backlog's limits */
 };
@@ -260,6 +261,7 @@ static int parse(struct evb_sub_options *options, const struct evbus *bus, enum 
         {ALL, {"size", EVB_VALUE_INT, NULL, 1, INT32_MAX / 2, &options->size}},
         {ALL, {"bytes", EVB_VALUE_SIZE, NULL, 1, INT64_MAX, &options->bytes}},
         {ALL, {"full", EVB_VALUE_CHOICE, "drop-oldest|drop-newest|lag", 0, 0, &options->full}},
+        {QUEUE, {"discard", EVB_VALUE_CHOICE, "warn|quiet", 0, 0, &options->discard}},
         {SUBS, {"limit", EVB_VALUE_INT, NULL, 1, INT64_MAX, &options->limit}},
         {SUBS, {"from", EVB_VALUE_TEXT, NULL, 1, FROM_MOST, &options->from}},
         {PULLED, {"resumable", EVB_VALUE_BOOL, NULL, 0, 0, &options->resumable}},

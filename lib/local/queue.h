@@ -45,6 +45,7 @@ struct evbus_queue {
     /* The limits of `fifo`: `prefetch` until evb_queue_allow_bursts(), and then `burst`. */
     struct evb_limits prefetch, burst;
     bool may_drop; /* the program has chosen full=drop-* */
+    bool is_quiet; /* discard=quiet */
 
     atomic_int pull_most; /* see evb_pull_end() */
 

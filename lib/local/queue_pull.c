@@ -165,6 +165,11 @@ static int keep_live(evbus_queue *queue, struct evb_fifo_item *items, int count)
     return kept;
 }
 
+static EVB_NOINLINE void report_discarded(const evbus_queue *queue, int64_t events)
+{
+    evb_drop(queue->metrics, &(struct evb_drop){EVB_DROP_UNSUBSCRIBED, events, .queue = queue});
+}
+
 /* Its lock may have been held when the child began: there it must not be touched. */
 static int check_fork(const evbus_queue *queue)
 {
@@ -221,7 +226,7 @@ static int wait_live(evbus_queue *queue, int64_t deadline_ms, struct evb_fifo_it
             int64_t discarded = queue->discarded;
             queue->discarded = 0;
             pthread_mutex_unlock(&queue->lock);
-            evb_drop_local(queue->metrics, EVB_DROP_UNSUBSCRIBED, NULL, discarded);
+            report_discarded(queue, discarded);
             pthread_mutex_lock(&queue->lock);
         } else if (
             queue->starved) { /* it held only withdrawn events, and their source awaits room */
@@ -270,7 +275,7 @@ static int pull(evbus_queue *queue, struct evb_thread *thread, int timeout_ms, i
     queue->discarded = 0;
     pthread_mutex_unlock(&queue->lock);
     if (discarded)
-        evb_drop_local(queue->metrics, EVB_DROP_UNSUBSCRIBED, NULL, discarded);
+        report_discarded(queue, discarded);
     if (edge)
         evb_queue_tell_edge(queue);
     if (roomy)

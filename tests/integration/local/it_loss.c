@@ -279,6 +279,30 @@ START_TEST(unsubscribing_from_a_queue)
 }
 END_TEST
 
+/* The same three ways. The one event of the other queue is all that the log reports. */
+START_TEST(quiet_queue_only_counts_its_discards)
+{
+    evbus_event *event;
+    watch(bus_with(NULL), "by unsubscribing", "evbus_close()");
+    evbus_queue *quiet = evbus_queue_open(bus, "discard=quiet");
+    evbus_sub *sub = evbus_queue_subscribe(quiet, "t", _i == 1 ? "ack=explicit" : NULL, 0);
+    publish(100);
+    evbus_unsubscribe(sub);
+    if (_i == 0)
+        ck_assert_int_eq(evbus_queue_next(quiet, 0, &event, NULL), 0);
+    evbus_queue_free(quiet);
+
+    evbus_queue *other = evbus_queue_open(bus, NULL);
+    sub = evbus_queue_subscribe(other, "t", NULL, 0);
+    publish(1);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(other);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(atomic_load(&events), 1);
+    ck_assert_int_eq(evbus_stat(bus, "discarded"), 101);
+}
+END_TEST
+
 START_TEST(system_events_left_in_a_queue_are_no_loss)
 {
     watch(bus_with(NULL), "full backlog of the queue for t", "size=");
@@ -517,6 +541,7 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, full_queue_is_logged_once_a_second, 120);
     suite_add_loop(suite, NULL, unsubscribing_a_handler, 120, 2);
     suite_add_loop(suite, NULL, unsubscribing_from_a_queue, 120, 3);
+    suite_add_loop(suite, NULL, quiet_queue_only_counts_its_discards, 120, 3);
     suite_add(suite, NULL, system_events_left_in_a_queue_are_no_loss, 120);
     suite_add(suite, NULL, claim_that_cannot_be_taken, 120);
     suite_add_loop(suite, NULL, failing_handler, 120, 3);

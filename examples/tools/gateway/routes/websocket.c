@@ -276,6 +276,9 @@ static const struct {
 
 void websocket_receive(struct client *client, const char *text, size_t length)
 {
+    if (client->closing) /* it would receive no reply */
+        return;
+
     char why[300];
     json_error_t error;
     json_t *message = json_loadb(text, length, 0, &error);

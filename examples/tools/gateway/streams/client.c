@@ -324,6 +324,8 @@ void clients_check(struct gateway *gateway)
 
 void clients_close_all(struct gateway *gateway, const char *why)
 {
-    LIST_EACH(struct client, client, &gateway->clients, link)
+    LIST_EACH(struct client, client, &gateway->clients, link) {
         client_close(client, why);
+        hub_leave_all(gateway->hub, client); /* or closing the bus would warn of its events */
+    }
 }
