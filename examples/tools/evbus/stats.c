@@ -62,6 +62,12 @@ static int dial(const char *address, int timeout_ms)
         cli_error("\"%s\" is not an address and port, such as 127.0.0.1:9100", address);
         return -1;
     }
+    size_t digits = strspn(colon + 1, "0123456789");
+    if (digits > 0 && colon[1 + digits] == '-') {
+        cli_error("%s is a range of ports: name one process, as in \"evbus stats %.*s\"", address,
+                  (int)(colon + 1 + digits - address), address);
+        return -1;
+    }
     snprintf(host, sizeof host, "%.*s", (int)(colon - address) - 2 * bracket, address + bracket);
     int rc = getaddrinfo(host, colon + 1, &hints, &found);
     if (rc != 0) {

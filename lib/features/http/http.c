@@ -14,6 +14,8 @@
 #include "features/http/http_server.h"
 #include <errno.h>
 #include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -84,47 +86,103 @@ static void attach(struct evb_job *job)
         evb_log(&bus->log, EVBUS_LOG_ERROR, "http.listen: no memory");
 }
 
-static int bind_socket(const struct evb_host *host, int *out)
+/* Cuts the end off a range such as "127.0.0.1:9100-9115", and returns it. NULL: there is none. */
+static const char *cut_range(char *text)
+{
+    char *colon = strrchr(text, ':');
+    char *dash = colon && !strpbrk(colon, "%]") ? strchr(colon, '-') : NULL;
+    if (!dash)
+        return NULL;
+
+    *dash = '\0';
+    return dash + 1;
+}
+
+/* Returns the last port to try, 0 if the setting is empty, or an error. */
+static int read_address(const char *setting, struct evb_host *first)
+{
+    struct evb_host hosts[EVB_HOSTS_MOST];
+    char text[EVB_HOST_ROOM + 32];
+    snprintf(text, sizeof text, "%s", setting);
+    const char *range_end = cut_range(text);
+    int count = evb_hosts_read("http.listen", text, 0, hosts);
+    if (count <= 0)
+        return count;
+
+    *first = hosts[0];
+    if (count > 1 || first->port == 0)
+        return evb_fail(EVBUS_EINVAL, "http.listen: needs one address with a port, such as "
+                                      "127.0.0.1:9100");
+    if (!range_end)
+        return first->port;
+
+    char *rest;
+    long last = strtol(range_end, &rest, 10);
+    if (rest[strspn(rest, " \t")] || last < first->port || last > UINT16_MAX)
+        return evb_fail(EVBUS_EINVAL, "http.listen: a range needs a first and a last port, up to "
+                                      "65535, such as 127.0.0.1:9100-9115");
+    return (int)last;
+}
+
+/* Returns 0 and sets `*out`, or returns an errno, or EVBUS_EINVAL with its message set. */
+static int listen_on(const char *host, int port, int *out)
 {
     struct addrinfo hints = {.ai_flags = AI_NUMERICHOST | AI_PASSIVE, .ai_socktype = SOCK_STREAM},
                     *found;
-    const char *name = strcmp(host->name, "localhost") == 0 ? "127.0.0.1" : host->name;
+    const char *name = strcmp(host, "localhost") == 0 ? "127.0.0.1" : host;
     int on = 1;
-    if (getaddrinfo(name, EVB_NUMBER(host->port), &hints, &found) != 0)
+    if (getaddrinfo(name, EVB_NUMBER(port), &hints, &found) != 0)
         return evb_fail(EVBUS_EINVAL,
                         "http.listen: \"%s\" is not an address: use 127.0.0.1:9100 or 0.0.0.0:9100",
-                        host->name);
+                        host);
+
     int fd = evb_fd_socket(found->ai_family);
     bool bound = fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) == 0 &&
                  bind(fd, found->ai_addr, found->ai_addrlen) == 0 && listen(fd, WAITING_MOST) == 0;
-    int error = errno;
+    int error = bound ? 0 : errno;
     freeaddrinfo(found);
-    *out = fd;
-    return bound ? 0
-                 : evb_fail(EVBUS_ESYS, "http.listen: %s:%d: %s", host->name, host->port,
-                            evb_errno_text(error));
+
+    if (bound)
+        *out = fd;
+    else if (fd >= 0)
+        close(fd);
+    return error;
+}
+
+static int listen_in_range(struct evb_http *http, const struct evb_host *first, int last)
+{
+    int port = first->port, error;
+    while ((error = listen_on(first->name, port, &http->fd)) == EADDRINUSE && port < last)
+        port++;
+
+    bool is_range = last > first->port;
+    if (!error && is_range)
+        evb_log(&http->bus->log, EVBUS_LOG_INFO, "http.listen: serving on port %d", port);
+    if (error <= 0)
+        return error;
+
+    if (error == EADDRINUSE && is_range)
+        return evb_fail(EVBUS_ESYS, "http.listen: %s:%d-%d: all ports are in use; widen the range",
+                        first->name, first->port, last);
+    return evb_fail(EVBUS_ESYS, "http.listen: %s:%d: %s%s", first->name, port,
+                    evb_errno_text(error),
+                    error == EADDRINUSE ? "; for several processes, name a range of ports" : "");
 }
 
 static int open_http(struct evbus *bus)
 {
     struct evb_http *http = http_of(bus);
-    struct evb_host hosts[EVB_HOSTS_MOST];
-    int count =
-        evb_hosts_read("http.listen", evb_config_text(bus->config, EVB_CFG_HTTP_LISTEN), 0, hosts);
+    struct evb_host first;
+    int last = read_address(evb_config_text(bus->config, EVB_CFG_HTTP_LISTEN), &first);
     http->bus = bus;
     http->fd = -1;
-    if (count <= 0)
-        return count;
-    if (count > 1 || hosts[0].port == 0)
-        return evb_fail(EVBUS_EINVAL, "http.listen: needs one address with a port, such as "
-                                      "127.0.0.1:9100");
-    int rc = bind_socket(&hosts[0], &http->fd);
+    if (last <= 0)
+        return last;
+
+    int rc = listen_in_range(http, &first, last);
     if (rc == EVBUS_ESYS && evb_simulated_store(bus)) { /* parallel tests share their settings */
         evb_log(&bus->log, EVB_LOG_ROUTINE, "%s; this bus on memory:// runs without it",
                 evbus_last_error());
-        if (http->fd >= 0)
-            close(http->fd);
-        http->fd = -1;
         return 0;
     }
     if (http->fd >= 0)

@@ -79,6 +79,7 @@ START_TEST(stats)
     expect(run(3, "stats", address, NULL), "http.listen");
     expect(run(2, "stats", NULL), "http.listen");
     expect(run(3, "stats", "no-port", NULL), "not an address and port");
+    expect(run(3, "stats", "127.0.0.1:9100-9115", NULL), "\"evbus stats 127.0.0.1:9100\"");
 }
 END_TEST
 

@@ -60,6 +60,12 @@ static const struct {
     {"some.name:80", "not an address"},
     {"127.0.0.1:1,127.0.0.1:2", "one address"},
     {"127.0.0.1:99999", "http.listen"},
+    {"127.0.0.1:9100-", "a first and a last port"},
+    {"127.0.0.1:9100-15", "a first and a last port"},
+    {"127.0.0.1:9100-65536", "a first and a last port"},
+    {"[::1]:9100-9101-9102", "a first and a last port"},
+    {"127.0.0.1:-9100", "from 1 to 65535"},
+    {"9100-9115", "with a port"},
 };
 
 START_TEST(refused)
@@ -80,6 +86,28 @@ START_TEST(refused)
     ck_assert_msg(bus != NULL, "%s", evbus_last_error());
     evbus_free(bus);
     evbus_config_free(config);
+}
+END_TEST
+
+START_TEST(range_gives_each_bus_the_first_free_port)
+{
+    for (int next; (next = server_free_port()) != port + 1;)
+        port = next;
+    snprintf(listen_at, sizeof listen_at, "127.0.0.1:%d-%d", port, port + 1);
+    evbus *first = open_bus(), *second = open_bus();
+    http_expect(port, "GET /health", "200 OK", evbus_node(first));
+    http_expect(port + 1, "GET /health", "200 OK", evbus_node(second));
+
+    char setting[64];
+    snprintf(setting, sizeof setting, "http.listen=%s", listen_at);
+    ck_assert_ptr_null(evbus_open_url("", setting));
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "all ports are in use"));
+
+    bus_end(first);
+    first = open_bus();
+    http_expect(port, "GET /health", "200 OK", evbus_node(first));
+    bus_end(first);
+    bus_end(second);
 }
 END_TEST
 
@@ -358,6 +386,7 @@ int main(int argc, char **argv)
     suite_set_timeout(tests, 60);
     tcase_add_test(tests, pages);
     tcase_add_test(tests, refused);
+    tcase_add_test(tests, range_gives_each_bus_the_first_free_port);
     tcase_add_test(tests, head_has_headers_and_no_body);
     tcase_add_loop_test(tests, request_line_decides_the_status, 0,
                         sizeof requests / sizeof requests[0]);
