@@ -49,6 +49,15 @@ void evb_log_init(struct evb_log *log, const char *name, int level)
         target_push(log, target->fn, target->user);
 }
 
+void evb_log_init_child(struct evb_log *log, const char *name, struct evb_log *parent)
+{
+    memset(log, 0, sizeof *log);
+    snprintf(log->name, sizeof log->name, "%s", name);
+    atomic_init(&log->level, EVBUS_LOG_WARNING);
+    log->configured = true;
+    log->parent = parent;
+}
+
 void evb_log_fini(struct evb_log *log)
 {
     struct evb_log_target *target = atomic_load(&log->target);
@@ -238,13 +247,17 @@ void evb_log(struct evb_log *log, int level, const char *format, ...)
     bool early = !target && log->early && atomic_load(&log->early->count) < EVB_LOG_EARLY;
     bool writes =
         public_level <= EVBUS_LOG_WARNING && level != EVB_LOG_ROUTINE && evb_log_is_unchosen(log);
-    if (!early && !writes && (!target || !target->fn))
+    if (!early && !writes && !log->parent && (!target || !target->fn))
         return;
     char line[EVB_LOG_LINE];
     va_list args;
     va_start(args, format);
     format_line(log, line, format, args);
     va_end(args);
+    if (log->parent) { /* which reports outages itself */
+        evb_log(log->parent, level == EVB_LOG_OUTAGE ? EVB_LOG_ROUTINE : level, "%s", line);
+        return;
+    }
     bool waits = writes && level != EVB_LOG_LOSS;
     bool is_kept = early && keep_line(log->early, public_level, waits ? level : 0, line);
     if (waits && (!is_kept || atomic_load(&log->is_released)))
@@ -299,7 +312,7 @@ void evb_log_withdraw_outage(struct evb_log *log)
 
 int evb_log_tally_ms(struct evb_log *log)
 {
-    return evb_log_is_unchosen(log) ? REPEAT_MS : TALLY_MS;
+    return evb_log_is_unchosen(log->parent ? log->parent : log) ? REPEAT_MS : TALLY_MS;
 }
 
 bool evb_log_due(int64_t *last_ms, int64_t interval_ms)

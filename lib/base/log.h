@@ -63,10 +63,13 @@ struct evb_log {
     bool configured;             /* log.stderr is given, or log.level excludes warnings */
     char name[32];               /* the bus, in front of each line */
     struct evb_log_early *early; /* borrowed; NULL: lines without a target are lost */
+    struct evb_log *parent;      /* borrowed: it gets all lines instead; NULL: none */
 };
 
 void evb_log_init(struct evb_log *log, const char *name,
                   int level); /* the process's default target */
+/* A log that passes its warnings and errors to `parent`, and drops other lines. */
+void evb_log_init_child(struct evb_log *log, const char *name, struct evb_log *parent);
 void evb_log_fini(struct evb_log *log);
 int evb_log_check_level(int level); /* 0 or EVBUS_EINVAL */
 /* Passes the early lines to the target, once. */

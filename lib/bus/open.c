@@ -2,6 +2,7 @@
  * open.c - opening a bus, and what it does when its link changes. Opening: any thread; the hooks:
  * loop.
  */
+#include "bus/open.h"
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
@@ -300,6 +301,7 @@ static bool uses_cluster(const struct evbus *bus)
 static struct evb_login login_settings(const struct evbus *bus)
 {
     void *user;
+    const struct evbus *owner = bus->owner ? bus->owner : bus;
     evbus_password_fn fn = evb_config_password_fn(bus->config, &user);
     return (struct evb_login){.username = text(bus, EVB_CFG_REDIS_USERNAME),
                               .password = text(bus, EVB_CFG_REDIS_PASSWORD),
@@ -308,7 +310,7 @@ static struct evb_login login_settings(const struct evbus *bus)
                               .user_override = evb_config_user_override(bus->config),
                               .database = (int)number(bus, EVB_CFG_REDIS_DB),
                               .plaintext = number(bus, EVB_CFG_AUTH_PLAINTEXT),
-                              .shared = (struct evb_password *)&bus->password,
+                              .shared = (struct evb_password *)&owner->password,
                               .fn = fn,
                               .user = user};
 }
@@ -495,7 +497,7 @@ static int open_partitions(struct evbus *bus)
     bus->account.full = (int)number(bus, EVB_CFG_OUTBOX_FULL);
     if (bus->backpressure.wait_ms && bus->account.full != EVB_FULL_OFF)
         bus->account.full = EVB_FULL_REJECT; /* nothing may evict what a publisher has waited for */
-    if (bus->wants_redis && may_look_up_names(bus))
+    if (bus->wants_redis && !bus->owner && may_look_up_names(bus))
         evb_pin_while_loading();
     int error = bus->wants_redis ? evb_gate_check_hiredis() : 0;
     if (error == 0)
@@ -546,8 +548,12 @@ static int read_settings(struct evbus *bus, const evbus_config *config)
     struct evb_partition_settings set = {bus, bus->config, bus->node, bus->sharded};
     if (!(bus->partition = evb_partitions_new(&set)))
         return EVBUS_ENOMEM;
-    evb_log_init(&bus->log, bus->source, (int)number(bus, EVB_CFG_LOG_LEVEL));
     bus->flights.log = &bus->log;
+    if (bus->owner) {
+        evb_log_init_child(&bus->log, "orphaned outbox", &bus->owner->log);
+        return 0;
+    }
+    evb_log_init(&bus->log, bus->source, (int)number(bus, EVB_CFG_LOG_LEVEL));
     bus->log.early = &bus->early_log;
     bus->log.configured = number(bus, EVB_CFG_LOG_LEVEL) < EVBUS_LOG_WARNING ||
                           evb_config_is_set(bus->config, EVB_CFG_LOG_STDERR);
@@ -613,7 +619,7 @@ static void start_job(struct evb_job *job)
             evb_redis_start(&part->redis);
 }
 
-static evbus *open_bus(struct event_base *base, const evbus_config *config)
+static evbus *open_bus(struct event_base *base, struct evbus *owner, const evbus_config *config)
 {
     struct evbus *bus = evb_calloc(1, sizeof *bus);
     if (!bus) {
@@ -621,6 +627,7 @@ static evbus *open_bus(struct event_base *base, const evbus_config *config)
         return evb_none(EVB_NO_HANDLE);
     }
     atomic_init(&bus->refs, 1);
+    bus->owner = owner;
     bus->generation = evb_fork_generation();
     bus->opened_ms = evb_clock_mono_ms();
     bus->opened_us = evb_clock_us();
@@ -671,7 +678,12 @@ fail_early:
 
 evbus *evbus_open(const evbus_config *config)
 {
-    return open_bus(NULL, config);
+    return open_bus(NULL, NULL, config);
+}
+
+evbus *evb_bus_open_private(struct evbus *owner, const evbus_config *config)
+{
+    return open_bus(NULL, owner, config);
 }
 
 struct given_settings {
@@ -711,7 +723,7 @@ evbus *evbus_open_url(const char *url, const char *settings)
     if (!url)
         evb_fail(EVBUS_EINVAL, "evbus_open_url: no URL (NULL): pass \"\" for a bus without Redis");
     if (all.config && set_once("redis.url", url, &all) == 0 && set_all(&all, settings) == 0)
-        bus = open_bus(NULL, all.config);
+        bus = open_bus(NULL, NULL, all.config);
     evbus_config_free(all.config);
     return bus ? bus : evb_none(EVB_NO_HANDLE);
 }
@@ -724,7 +736,7 @@ evbus *evbus_open_env(const char *file, const char *settings)
     if (all.config && set_all(&all, settings) == 0 &&
         evbus_config_load_env(all.config, NULL) == 0 &&
         (!file || evbus_config_load_file(all.config, file) == 0))
-        bus = open_bus(NULL, all.config);
+        bus = open_bus(NULL, NULL, all.config);
     evbus_config_free(all.config);
     return bus ? bus : evb_none(EVB_NO_HANDLE);
 }
@@ -732,7 +744,7 @@ evbus *evbus_open_env(const char *file, const char *settings)
 evbus *evbus_open_on(struct event_base *base, const evbus_config *config)
 {
     if (base)
-        return open_bus(base, config);
+        return open_bus(base, NULL, config);
     evb_fail(EVBUS_EINVAL,
              "evbus_open_on: no event base (NULL): use evbus_open() to have one created");
     return evb_none(EVB_NO_HANDLE);

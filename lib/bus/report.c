@@ -359,6 +359,8 @@ static void write_outbox(struct evb_buf *out, const struct evbus *bus)
     evb_json_integer(out, "bytes_limit", bus->account.max_bytes);
     evb_json_integer(out, "events", gauge_outbox_events(bus));
     evb_json_integer(out, "limit", bus->account.max_events);
+    if (bus->directory)
+        evb_json_integer(out, "orphaned", evbus_stat(bus, "orphaned_events"));
     evb_buf_char(out, '}');
 }
 

@@ -6,6 +6,7 @@
 #include "base/plural.h"
 #include "bus/publish.h"
 #include "config/url.h"
+#include "redis/outbox_file/directory.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -302,6 +303,46 @@ static int restore_all(struct evbus *bus, const char *path)
     return 0;
 }
 
+/* ---- choosing a file in a directory ---- */
+
+/* Opens the first file in this state. EVBUS_EINVAL: there is none, or other buses were faster. */
+static int open_first(struct evbus *bus, struct evb_spool_settings set, enum evb_file_state state,
+                      char path[EVB_DIRECTORY_PATH])
+{
+    int error = EVBUS_EINVAL;
+    for (int i = 0; error == EVBUS_EINVAL && i < EVB_DIRECTORY_FILES_MAX; i++) {
+        if (bus->directory->files[i].state != state)
+            continue;
+        set.path = evb_directory_path(bus->directory, i, path);
+        error = evb_spool_open(&bus->spool, &set, &bus->log);
+    }
+    return error;
+}
+
+/* A backlog comes first, so that short-lived processes send it too. A file without disk space comes
+ * last, because the disk may be full. Sets `path` to the file that was opened. */
+static int open_in_directory(struct evbus *bus, const struct evb_spool_settings *set,
+                             char path[EVB_DIRECTORY_PATH])
+{
+    static const enum evb_file_state others[] = {EVB_FILE_RESIDUE, EVB_FILE_FINISHED,
+                                                 EVB_FILE_EMPTY};
+    bus->directory = evb_directory_new(set->path, set->room, &bus->log);
+    if (!bus->directory)
+        return evbus_last_code();
+
+    int error = EVBUS_EINVAL;
+    for (int i = 0; error == EVBUS_EINVAL && i < bus->directory->count; i++)
+        if (evb_directory_examine(bus->directory, i) == EVB_FILE_BACKLOG)
+            error = open_first(bus, *set, EVB_FILE_BACKLOG, path);
+    for (size_t i = 0; error == EVBUS_EINVAL && i < EVB_COUNT(others); i++)
+        error = open_first(bus, *set, others[i], path);
+
+    if (error == EVBUS_EINVAL)
+        evb_fail(error, "outbox.file: %s: all %d files are in use; name another directory",
+                 set->path, EVB_DIRECTORY_FILES_MAX);
+    return error;
+}
+
 int evb_restore_open(struct evbus *bus)
 {
     /* With drop-oldest, publishers may be ahead of the loop by an eighth of the limit. */
@@ -315,11 +356,16 @@ int evb_restore_open(struct evbus *bus)
         .tag_count = EVB_PARTITIONS_MOST};
     if (!set.path[0])
         return 0;
+
+    bool is_directory = !bus->owner && evb_path_is_directory(set.path);
+    if (is_directory || bus->owner)
+        set.tag_count = 0; /* no release has kept files of partitions in a directory */
+
     /* An in-process store would acknowledge the file's events, and lose them at exit. */
     if (!bus->wants_redis || evb_url_is_memory(evb_config_text(bus->config, EVB_CFG_REDIS_PATH))) {
         EVB_PARTITIONS(bus, part)
             part->redis.outbox.max_age_ms = 0; /* as with the file */
-        size_t left = evb_ring_peek(set.path);
+        size_t left = is_directory ? evb_directory_peek(set.path) : evb_ring_peek(set.path);
         if (left)
             evb_log(&bus->log, EVBUS_LOG_WARNING,
                     "%s: %zu %s not sent by this bus, which does not use Redis (bus.mode, "
@@ -327,10 +373,13 @@ int evb_restore_open(struct evbus *bus)
                     set.path, left, evb_plural((int64_t)left, "event is", "events are"));
         return 0;
     }
-    int error = evb_spool_open(&bus->spool, &set, &bus->log);
+
+    char chosen[EVB_DIRECTORY_PATH];
+    int error = is_directory ? open_in_directory(bus, &set, chosen)
+                             : evb_spool_open(&bus->spool, &set, &bus->log);
     if (error)
         return error;
     EVB_PARTITIONS(bus, part)
         part->redis.outbox.spool = bus->spool;
-    return restore_all(bus, set.path);
+    return restore_all(bus, is_directory ? chosen : set.path);
 }

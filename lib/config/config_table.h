@@ -150,7 +150,8 @@ X(OUTBOX_FULL, "outbox.full", CHOICE, "drop-oldest|drop-newest|reject|off", 0, 0
   "Redis is unreachable")
 X(OUTBOX_FILE, "outbox.file", TEXT, NULL, 0, 4096, "", false, "",
   "file that persists the outbox, so that the next process sends what this one could not; "
-  "preallocated to outbox.bytes plus one eighth")
+  "preallocated to outbox.bytes plus one eighth. Several processes can share an existing "
+  "directory; see evbus_outbox(7)")
 X(OUTBOX_SYNC, "outbox.sync", CHOICE, "none|interval|always", 0, 0, "interval", false, "",
   "when outbox.file is synced to survive a power failure: within a second (interval), or before "
   "publishing returns (always). The file always survives a process crash")
@@ -267,7 +268,8 @@ X(REQUEST_PENDING, "request.pending", INT, NULL, 1, 100000000, "100000", false, 
 
 X(HTTP_LISTEN, "http.listen", TEXT, NULL, 0, 270, "", false, "",
   "address and port that serve /health, /health/live, /health/ready, /metrics and /stats, such as "
-  "127.0.0.1:9100; there is no authentication")
+  "127.0.0.1:9100; there is no authentication. With a range, such as 127.0.0.1:9100-9115, the "
+  "bus takes the first free port")
 X(METRICS_PREFIX, "metrics.prefix", TEXT, NULL, 1, 90, "evbus", false, "",
   "prefix of all metric names, before an underscore")
 X(METRICS_NAMES, "metrics.names", TEXT, NULL, 0, 4096, "", false, "",

@@ -26,7 +26,8 @@
     ROW(queue_log)                                                                                 \
     ROW(http)                                                                                      \
     ROW(history_drops)                                                                             \
-    ROW(history_gaps)
+    ROW(history_gaps)                                                                              \
+    ROW(orphans) /* last: closing waits for its thread, which must not delay the others */
 
 #define ROW(name) EVB_PART_##name,
 enum evb_part { EVB_FEATURE_TABLE(ROW) EVB_PARTS };

@@ -240,7 +240,7 @@ int evb_spool_open(struct evb_spool **out, const struct evb_spool_settings *sett
     evb_lock_init(&spool->lock);
     evb_fault_init(&spool->fault);
     evb_cond_init(&spool->changed);
-    set.room = (set.room + EVB_RING_START - 1) / EVB_RING_START * EVB_RING_START;
+    set.room = evb_ring_round_room(set.room);
     int error = evb_ring_open(&spool->ring, set.path, true);
     error = error ? error : evb_ring_read(&spool->ring, set.room);
     error = error ? error : open_parts(spool, &set); /* empty ones free their disk space first */

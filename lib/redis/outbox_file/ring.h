@@ -43,11 +43,19 @@ struct evb_ring {
     atomic_bool version_2;               /* as in `header`, for any thread */
 };
 
+/* The size of a ring with at least this many bytes. */
+static inline uint64_t evb_ring_round_room(uint64_t bytes)
+{
+    return (bytes + EVB_RING_START - 1) / EVB_RING_START * EVB_RING_START;
+}
+
 /* Opening takes three steps, of which only the last changes the contents of the file.
  * evb_ring_close() must be called after the first, whatever its result. */
 
 /* Opens the file and reads its header. EVBUS_EINVAL: it is not a usable outbox file. */
 int evb_ring_open(struct evb_ring *ring, const char *path, bool create);
+/* Instead: opens an existing file and locks it. Returns 0, 1 if it is in use, or an error. */
+int evb_ring_open_locked(struct evb_ring *ring, const char *path);
 /* Locks the file and finds its pending records. `room`: bytes of a new ring. */
 int evb_ring_read(struct evb_ring *ring, uint64_t room);
 /* Logs and repairs damage, and makes the file private. With `room` it prepares the file for

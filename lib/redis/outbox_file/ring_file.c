@@ -49,6 +49,7 @@ int evb_file_open(struct evb_file *file, const char *path, bool create)
 void evb_file_close(struct evb_file *file)
 {
     if (file->path && file->fd >= 0) {
+        flock(file->fd, LOCK_UN); /* a concurrent fork() may have copied the descriptor */
         evb_fork_disown(file->fd);
         close(file->fd);
     }
@@ -60,8 +61,10 @@ int evb_file_lock(const struct evb_file *file)
 {
     if (flock(file->fd, LOCK_EX | LOCK_NB) == 0)
         return 0;
-    return errno == EWOULDBLOCK ? evb_file_refuse(file, "another bus is using it")
-                                : fail(file, "lock it", errno);
+    if (errno != EWOULDBLOCK)
+        return fail(file, "lock it", errno);
+    return evb_file_refuse(file, "another bus is using it; name a directory instead, in which each "
+                                 "bus gets its own file");
 }
 
 void evb_file_release(struct evb_file *file)

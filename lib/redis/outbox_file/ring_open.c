@@ -88,12 +88,27 @@ static int make_slots(struct evb_ring *ring)
     return 0;
 }
 
-int evb_ring_open(struct evb_ring *ring, const char *path, bool create)
+static int open_file(struct evb_ring *ring, const char *path, bool create)
 {
     memset(ring, 0, sizeof *ring);
     evb_list_init(&ring->slots);
-    int error = evb_file_open(&ring->file, path, create);
+    return evb_file_open(&ring->file, path, create);
+}
+
+int evb_ring_open(struct evb_ring *ring, const char *path, bool create)
+{
+    int error = open_file(ring, path, create);
     return error ? error : read_header(ring);
+}
+
+int evb_ring_open_locked(struct evb_ring *ring, const char *path)
+{
+    int error = open_file(ring, path, false);
+    if (error)
+        return error;
+
+    error = evb_file_lock(&ring->file);
+    return error == EVBUS_EINVAL ? 1 : error;
 }
 
 int evb_ring_read(struct evb_ring *ring, uint64_t room)

@@ -231,7 +231,7 @@ START_TEST(refused_with_a_sentence)
         const char *key, *value, *path, *why;
     } rows[] = {{"outbox.full", "off", "x", "remove one of them"},
                 {"outbox.age", "1s", "no/such/folder", "No such file"},
-                {"outbox.age", "1s", "", "regular file"}};
+                {"outbox.age", "1s", "no-such-directory/", "create it first"}};
     server = server_plan(false, NULL);
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         snprintf(file, sizeof file, "%s/%s", suite_folder(), rows[i].path);
