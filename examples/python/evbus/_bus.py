@@ -25,7 +25,7 @@ from ._handler import Callback, Spec, Trace
 from ._inputs import in_job, inherit, name_trigger, tie_to_input
 from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
-from ._lib import BusHandle, Code, Timeout, api, error, lib
+from ._lib import BusHandle, Code, Error, Timeout, api, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
 from ._options import LONGEST_MS, given, option_string
 from ._queue import BATCH
@@ -105,11 +105,22 @@ class Bus:
         self._open()
 
     def _open(self) -> None:
-        if self._pid != os.getpid():
-            self._settings.set("http.listen", "")  # the parent has the port
-        self._handle = self._settings.open()
+        self._handle = self._settings.open() if self._pid == os.getpid() else self._open_in_child()
         self._handle.keeps_thread_locals = self._keeps_thread_locals
         _closing.close_at_exit(self._handle)
+
+    def _open_in_child(self) -> BusHandle:
+        """A single port stays with the parent. A process pool can exhaust a range, and must still publish."""
+        if "-" in self._settings.get("http.listen").rpartition(":")[2]:
+            try:
+                return self._settings.open()
+            except Error as failure:
+                if not failure.message.startswith("http.listen:"):
+                    raise
+                log.warning("this forked process serves no metrics: %s", failure.message)
+
+        self._settings.set("http.listen", "")
+        return self._settings.open()
 
     @property
     def handle(self) -> BusHandle:
