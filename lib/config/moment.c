@@ -47,6 +47,12 @@ static bool time_read(const char *text, struct evb_moment *out)
 
 int evb_moment_read(const char *label, const char *text, struct evb_moment *moment)
 {
+    return evb_moment_read_advising(label, text, "now, last, all, " EVB_MOMENT_FORMATS, moment);
+}
+
+int evb_moment_read_advising(const char *label, const char *text, const char *formats,
+                             struct evb_moment *moment)
+{
     char shown[EVB_SHOWN];
     for (size_t i = 0; i < EVB_COUNT(words); i++)
         if (strcmp(text, words[i].name) == 0) {
@@ -56,8 +62,6 @@ int evb_moment_read(const char *label, const char *text, struct evb_moment *mome
     if (position_read(text, moment) || age_read(text, moment) || time_read(text, moment))
         return 0;
     evb_shown(shown, text, strlen(text));
-    return evb_fail(EVBUS_EINVAL,
-                    "%s: \"%s\" is not a point in the history: write now, last, all, an age (10m), "
-                    "a time (2026-01-02T03:04:05Z) or a position (1700000000000-0)",
-                    label, shown);
+    return evb_fail(EVBUS_EINVAL, "%s: \"%s\" is not a point in the history: write %s", label,
+                    shown, formats);
 }

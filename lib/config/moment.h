@@ -7,6 +7,9 @@
 #define EVB_MOMENT_H
 #include <stdint.h>
 
+#define EVB_MOMENT_FORMATS                                                                         \
+    "an age (10m), a time (2026-01-02T03:04:05Z) or a position (1700000000000-0)"
+
 enum evb_moment_kind {
     EVB_MOMENT_ALL,      /* before everything that there is */
     EVB_MOMENT_TIME,     /* ms */
@@ -25,5 +28,8 @@ struct evb_moment {
 /* Reads `text`. 0, or EVBUS_EINVAL with a sentence that begins with `label`; then *moment is as it
  * was. */
 int evb_moment_read(const char *label, const char *text, struct evb_moment *moment);
+/* The same for a caller that accepts only some moments: the error message advises `formats`. */
+int evb_moment_read_advising(const char *label, const char *text, const char *formats,
+                             struct evb_moment *moment);
 
 #endif

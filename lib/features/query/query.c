@@ -36,7 +36,9 @@ static int bound_read(const char *name, const char *text, struct evb_moment *bou
     int64_t now_ms = evb_clock_us() / 1000;
     struct evb_moment moment;
     snprintf(label, sizeof label, "history query %s", name);
-    int rc = evb_moment_read(label, text, &moment);
+    const char *formats =
+        *name == 'u' ? "now, " EVB_MOMENT_FORMATS : "now, all, " EVB_MOMENT_FORMATS;
+    int rc = evb_moment_read_advising(label, text, formats, &moment);
     if (rc != 0)
         return rc;
     if (moment.kind == EVB_MOMENT_LAST || (moment.kind == EVB_MOMENT_ALL && *name == 'u'))
@@ -54,7 +56,8 @@ static int bound_read(const char *name, const char *text, struct evb_moment *bou
 
 static int after_read(struct evb_query *query, const char *text)
 {
-    int rc = evb_moment_read("history query after", text, &query->after);
+    int rc =
+        evb_moment_read_advising("history query after", text, "a timestamp, or all", &query->after);
     if (rc != 0)
         return rc;
     if (query->after.kind != EVB_MOMENT_ALL && query->after.kind != EVB_MOMENT_TIME)
