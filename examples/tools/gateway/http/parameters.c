@@ -24,7 +24,9 @@ static const struct parameter parameters[] = {
     {.name = "correlationId"},
     {.name = "cursor"},
     {.name = "data"},
-    {.name = "eventId"},
+    {.name = "eventId",
+     .if_ignored = EVENT_ID_ADVICE "; find an event with /fleet/jobs/history?id=",
+     .paths = {"/api/events/publish"}},
     {.name = "group"},
     {.name = "id",
      .if_ignored = "find an event with /fleet/jobs/history, resume a stream with lastEventId, and "
@@ -39,7 +41,9 @@ static const struct parameter parameters[] = {
     {.name = "since"},
     {.name = "source"},
     {.name = "state"},
-    {.name = "type", .synonym = "eventType", .if_repeated = SEVERAL_TYPES_ADVICE},
+    {.name = "type",
+     .synonym = "eventType",
+     .if_repeated = SEVERAL_TYPES_ADVICE "; a WebSocket can subscribe to several types"},
     {.name = "until"},
 };
 enum { PARAMETERS = sizeof parameters / sizeof parameters[0] };

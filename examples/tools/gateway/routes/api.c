@@ -1,6 +1,7 @@
 /* api.c - the addresses that answer with JSON once: publishing, the history, health, figures. */
 #include "api.h"
 #include "../base/member.h"
+#include "../http/parameters.h"
 #include "correlation.h"
 #include "envelope.h"
 #include "fleet.h"
@@ -142,11 +143,29 @@ static bool read_confirm(struct request *request, bool local_only, bool *confirm
     return request->status == 0;
 }
 
+static bool has_dedup(const struct gateway *gateway)
+{
+    return strtol(evbus_config_get(gateway->settings.config, "publish.dedup"), NULL, 10) != 0;
+}
+
+static void warn_of_misplaced_id(const struct request *request, const evbus_event *event)
+{
+    static bool is_checked;
+    if (is_checked ||
+        (!evbus_event_attr(event, "eventId") && !head_header(request->head, "idempotency-key")))
+        return;
+
+    if (has_dedup(request->gateway))
+        fputs("evbus-gateway: publish.dedup ignores eventId in the body and the header "
+              "Idempotency-Key: " EVENT_ID_ADVICE "\n",
+              stderr);
+    is_checked = true;
+}
+
 static void warn_without_dedup(const struct gateway *gateway)
 {
     static bool is_checked;
-    if (!is_checked &&
-        strtol(evbus_config_get(gateway->settings.config, "publish.dedup"), NULL, 10) == 0)
+    if (!is_checked && !has_dedup(gateway))
         fputs("evbus-gateway: a request has an eventId, but publish.dedup is off, so a retry "
               "duplicates the event: start the gateway with --set publish.dedup=10m\n",
               stderr);
@@ -157,8 +176,10 @@ static void warn_without_dedup(const struct gateway *gateway)
 static bool read_event_id(struct request *request, evbus_event *event)
 {
     const struct url_parameter *id = head_find_parameter(request->head, "eventId");
-    if (!id && !request_has_bare_parameter(request, "eventId"))
+    if (!id && !request_has_bare_parameter(request, "eventId")) {
+        warn_of_misplaced_id(request, event);
         return true;
+    }
 
     if (id && id->may_be_cut) { /* different events would count as duplicates */
         request_refuse(request, 400, "eventId: write a semicolon as %%3B, and remove line breaks");
