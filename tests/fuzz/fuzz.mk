@@ -23,4 +23,7 @@ $(B)/fuzz_connection: $(B)/tests/fuzz/fuzz_connection.o \
 		$(filter $(B)/$(GATEWAY)/base/% $(B)/$(GATEWAY)/transport/%,$(GATEWAY_OBJ)) $(B)/libparsers.a
 	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) $(WEB_LIBS) -pthread
 
+$(B)/fuzz_signed_token: $(B)/tests/fuzz/fuzz_signed_token.o $(SIGNED_TOKEN_OBJ) $(B)/libparsers.a
+	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(JSON_LIBS) -pthread
+
 .PHONY: fuzz fuzz-programs

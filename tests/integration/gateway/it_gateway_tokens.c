@@ -1,9 +1,10 @@
 /*
- * it_gateway_tokens.c - tries each route of the gateway's table with each scope, and with a token for
- * other types. A route without a row in probes[] fails.
+ * it_gateway_tokens.c - tries each route of the gateway's table with each scope, a token for other
+ * types and a signed token. A route without a row in probes[] fails.
  */
 #include "../../../examples/tools/gateway/routes.h"
 #include "fixtures/gateway.h"
+#include "fixtures/jwt.h"
 #include "harness/must.h"
 #include "harness/soon.h"
 
@@ -20,9 +21,9 @@ static const char for_orders[] = "0123456789abcdef-orders",
                   for_salaries[] = "0123456789abcdef-salaries";
 
 static const struct route {
-    const char *path, *function;
+    const char *path, *method, *scope, *function;
 } routes[] = {
-#define X(path, method, scope, serve) {path, #serve},
+#define X(path, method, scope, serve) {path, #method, #scope, #serve},
     ROUTE_TABLE(X)
 #undef X
 };
@@ -198,6 +199,31 @@ START_TEST(every_route_enforces_scopes_and_types)
 }
 END_TEST
 
+/* The widest token that a key can sign. A new route must refuse it, unless it needs no token. */
+START_TEST(signed_token_reaches_only_streams_and_history)
+{
+    static const char claims[] = "{\"exp\":1e10,\"types\":[\">\"],\"scope\":\"admin\"}";
+    start("--tokens", write_tokens(JWT_KEY " sign,history\n" JWT_OTHER_KEY " sign\n"), NULL);
+
+    for (int i = 0; i < ROUTES; i++) {
+        const struct route *route = &routes[i];
+        struct probe probe = {.url = route->path,
+                              .body = strcmp(route->method, "POST") == 0 ? GROUP : NULL};
+        bool is_open = strcmp(route->scope, "NONE") == 0;
+        bool is_readable = is_open || strcmp(route->path, "/events") == 0;
+        bool is_search = strcmp(route->path, "/api/events/history") == 0;
+
+        expect_status(&probe, jwt_sign(claims, JWT_KEY), is_readable || is_search ? "200" : "403");
+        expect_status(&probe, jwt_sign(claims, JWT_OTHER_KEY), is_readable ? "200" : "403");
+        expect_status(&probe, jwt_sign(claims, "unknown"), is_open ? "200" : "401");
+        expect_status(&probe, JWT_KEY, is_open ? "200" : "401");
+    }
+    answers(ask(jwt_sign(claims, JWT_KEY), "/events?type=evbus.gap", NULL), "403", "admin");
+    answers(ask(jwt_sign(claims, JWT_KEY), "/events?type=glob:*", NULL), "403", "admin");
+    ends_well();
+}
+END_TEST
+
 /* Copies the rest of the JSON string that `lead` begins in the response to `url`. */
 static void read_after(const char *url, const char *lead, char text[200])
 {
@@ -313,6 +339,7 @@ int main(int argc, char **argv)
         return 0;
     Suite *suite = suite_create("gateway_tokens");
     add(suite, "every_route_enforces_scopes_and_types", every_route_enforces_scopes_and_types);
+    add(suite, NULL, signed_token_reaches_only_streams_and_history);
     add(suite, "ids_and_references_do_not_reach_other_types",
         ids_and_references_do_not_reach_other_types);
     add(suite, "scope_read_resumes_from_the_history", scope_read_resumes_from_the_history);
