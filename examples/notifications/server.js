@@ -1,0 +1,136 @@
+// server.js - the application. It serves the page, signs a token for each user, and publishes their messages.
+import { readFile } from 'node:fs/promises';
+import { createServer, get } from 'node:http';
+import { pipeline } from 'node:stream';
+import { text as readBody } from 'node:stream/consumers';
+import jwt from 'jsonwebtoken';
+
+/** @typedef {import('node:http').IncomingMessage} Request */
+/** @typedef {import('node:http').ServerResponse} Response */
+/** @typedef {{id: number, name: string}} User */
+/** @typedef {(request: Request, response: Response) => void | Promise<void>} Route */
+/** @typedef {(request: Request, response: Response, user: User) => void | Promise<void>} UserRoute */
+
+const { GATEWAY_URL = '', SIGNING_KEY = '', PUBLISH_TOKEN = '', PORT = '3000', TOKEN_SECONDS = '300' } = process.env;
+const BODY_BYTES_MAX = 4096;
+const USERS = [{ id: 1, name: 'Alice' }, { id: 2, name: 'Bob' }];
+
+/**
+ * THIS LOGIN IS A STAND-IN: it trusts a cookie that anyone can set. Look up your own session here.
+ * @param {Request} request
+ */
+function loggedInUser(request) {
+    const cookies = request.headers.cookie?.split('; ') ?? [];
+    return USERS.find(({ id }) => cookies.includes(`example_user=${id}`));
+}
+
+/**
+ * The type comes from the id, because a user with the name "*" would read everybody's events.
+ * @param {User} user
+ */
+const typeOf = (user) => `user.${user.id}`;
+
+/** @type {(response: Response, status: number, body: string, type?: string) => void} */
+function respond(response, status, body, type = 'text/plain') {
+    response.writeHead(status, { 'Content-Type': `${type}; charset=utf-8`, 'Cache-Control': 'no-store' }).end(body);
+}
+
+/** @type {UserRoute} */
+function signToken(request, response, user) {
+    const claims = { types: [typeOf(user), 'news'] };
+    respond(response, 200, jwt.sign(claims, SIGNING_KEY, { algorithm: 'HS256', expiresIn: Number(TOKEN_SECONDS) }));
+}
+
+/** @type {UserRoute} */
+async function sendMessage(request, response, user) {
+    if (Number(request.headers['content-length'] ?? Infinity) > BODY_BYTES_MAX)
+        return respond(response, 413, `A message needs a Content-Length of at most ${BODY_BYTES_MAX} bytes.`);
+
+    const form = new URLSearchParams(await readBody(request));
+    const recipient = USERS.find(({ id }) => String(id) === form.get('to'));
+    const text = form.get('text')?.trim();
+    if (!text || (!recipient && form.get('to') !== 'all'))
+        return respond(response, 400, 'Choose a recipient and enter a message.');
+
+    const published = await fetch(`${GATEWAY_URL}/api/events/publish?confirm=yes`, {
+        method: 'POST',
+        headers: { Authorization: `Bearer ${PUBLISH_TOKEN}` },
+        body: JSON.stringify({ type: recipient ? typeOf(recipient) : 'news', payload: { from: user.name, text } }),
+    });
+    const { error } = await published.json();
+    if (!published.ok)
+        throw new Error(`publishing got status ${published.status}: ${error}`);
+    respond(response, 201, `Sent to ${recipient?.name ?? 'everybody'}.`);
+}
+
+/** @type {Route} */
+function describeSession(request, response) {
+    respond(response, 200, JSON.stringify({ user: loggedInUser(request), users: USERS }), 'application/json');
+}
+
+/**
+ * Lets the example run without a proxy. In production, nginx passes /bus/ to the gateway.
+ * @type {Route}
+ */
+function forwardToGateway(request, response) {
+    const upstream = get(GATEWAY_URL + request.url?.slice('/bus'.length), { headers: request.headers }, (answer) => {
+        response.writeHead(answer.statusCode ?? 502, answer.headers);
+        pipeline(answer, response, () => upstream.destroy());
+    });
+    upstream.on('error', () => response.destroy());
+}
+
+/** @type {(route: UserRoute) => Route} */
+const withLogin = (route) => (request, response) => {
+    const user = loggedInUser(request);
+    return user ? route(request, response, user) : respond(response, 401, 'Log in first.');
+};
+
+/** @type {(name: string, type: string) => Route} */
+const file = (name, type) => async (request, response) =>
+    respond(response, 200, await readFile(new URL(`public/${name}`, import.meta.url), 'utf8'), type);
+
+/** @type {Record<string, Route | undefined>} */
+const routes = {
+    'GET /': file('index.html', 'text/html'),
+    'GET /style.css': file('style.css', 'text/css'),
+    'GET /page.js': file('page.js', 'text/javascript'),
+    'GET /follow.js': file('follow.js', 'text/javascript'),
+    'GET /session': describeSession,
+    'GET /bus-token': withLogin(signToken),
+    'POST /messages': withLogin(sendMessage),
+    'GET /bus/events': forwardToGateway,
+    'GET /bus/api/events/history': forwardToGateway,
+};
+
+/** @type {Route} */
+async function serve(request, response) {
+    const name = `${request.method} ${request.url?.split('?')[0]}`;
+    const route = routes[name];
+    if (!route)
+        return respond(response, 404, 'Not found.');
+
+    try {
+        await route(request, response);
+    } catch (error) {
+        console.error(name, error);
+        respond(response, 500, 'The request failed. The log of the application says why.');
+    }
+}
+
+/** @param {string} message */
+function fail(message) {
+    console.error(message);
+    process.exit(1);
+}
+
+if (!GATEWAY_URL || !SIGNING_KEY || !PUBLISH_TOKEN)
+    fail('Set GATEWAY_URL, SIGNING_KEY and PUBLISH_TOKEN, or run "npm start", which also starts a gateway.');
+if (!/^[1-9]\d*$/.test(TOKEN_SECONDS))
+    fail('TOKEN_SECONDS must be a positive whole number, such as 300.');
+if (!/^[1-9]\d*$/.test(PORT) || Number(PORT) > 65535)
+    fail('PORT must be a number from 1 to 65535.');
+
+createServer(serve)
+    .on('error', (error) => fail(`${error.message}. Set PORT to another port.`))
+    .listen(Number(PORT), '127.0.0.1', () => console.log(`Open http://127.0.0.1:${PORT}/ (Ctrl-C stops the example)`));
