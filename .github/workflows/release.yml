@@ -36,7 +36,7 @@ jobs:
           STAGES: ${{ inputs.stages }}
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-          ./pkgconfig/install-deps.sh --all --packages --portable
+          ./pkgconfig/install-deps.sh --all --packages --portable --firefox
           make check-release
       - name: Keep the portable packages
         uses: actions/upload-artifact@v7

@@ -57,7 +57,29 @@ $(BB)/incidents.mjs: tests/compat/interop/incidents.mjs $(BB)/npm.ok
 $(B)/incidents: $(BB)/incidents.mjs $(B)/evbus-gateway $(B)/evbus $(BB)/service
 	@ln -sf beside/incidents.mjs $@
 
+# examples/notifications and the code of evbus_browsers(7), in each browser.
+NOTIFICATIONS := $(patsubst examples/%,$(BB)/%,$(wildcard $(addprefix examples/notifications/,*.js *.json public/*)))
+BROWSER_TESTS := browser_chromium browser_firefox
+
+$(NOTIFICATIONS): $(BB)/%: examples/%
+	@mkdir -p $(@D)
+	@install -m 644 $< $@
+
+$(BB)/notifications/npm.ok: $(BB)/notifications/package.json | $(BB)/npm.ok
+	$(call say,NPM)npm install --prefix $(@D) --loglevel=error --include=dev --no-package-lock --no-audit --no-fund >/dev/null
+	@touch $@
+
+$(BB)/notifications/browsers.mjs: tests/compat/interop/browsers.mjs $(NOTIFICATIONS) $(BB)/notifications/npm.ok
+	@install -m 755 $< $@
+
+$(BROWSER_TESTS:%=$(B)/%): $(BB)/notifications/browsers.mjs $(B)/evbus-gateway $(B)/evbus
+	@ln -sf beside/notifications/browsers.mjs $@
+
+check-browsers: | $(AFTER_DEPS)
+	+@$(MAKE_ALL) $(BROWSER_TESTS:%=$(B)/%)
+	@$(BUILT_WITH) tests/run.sh $(or $(ONLY),$(BROWSER_TESTS))
+
 check-beside: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(B)/beside_others $(B)/beside_dashboard
 	@$(BUILT_WITH) tests/run.sh beside_others beside_dashboard
-.PHONY: check-beside
+.PHONY: check-beside check-browsers

@@ -2,14 +2,15 @@
 import js from '@eslint/js';
 
 const readable = (...names) => Object.fromEntries(names.map((name) => [name, 'readonly']));
-const globals = readable('Blob', 'Buffer', 'console', 'fetch', 'process', 'setTimeout', 'URL');
+const globals = readable('Blob', 'Buffer', 'console', 'fetch', 'process', 'setTimeout', 'structuredClone', 'URL',
+    'URLSearchParams');
 const page = readable('AbortController', 'AbortSignal', 'document', 'Event', 'fetch', 'localStorage', 'location',
     'clearTimeout', 'matchMedia', 'performance', 'sessionStorage', 'setInterval', 'setTimeout', 'URL', 'URLSearchParams',
-    'WebSocket', 'window');
+    'WebSocket', 'window', 'BroadcastChannel', 'EventSource', 'Option');
 
 export default [
     js.configs.recommended,
-    { ignores: ['**/dashboard/*.js'], languageOptions: { globals } },
+    { ignores: ['**/{dashboard,public}/*.js'], languageOptions: { globals } },
     // Tests run code in pages too.
-    { files: ['**/{dashboard,incidents}.mjs', '**/dashboard/*.js'], languageOptions: { globals: page } },
+    { files: ['**/{dashboard,incidents}.mjs', '**/{dashboard,public}/*.js'], languageOptions: { globals: page } },
 ];
