@@ -7,6 +7,7 @@
 
 enum { READS_LEAST = 4, SHARERS_MOST = 1024, CANDIDATES_MOST = 4096 };
 enum { FIRST_BYTES = 32 << 10, CUT_MS = 60000, VOLUME_FACTOR = 8 };
+enum { OVERTAKE_FACTOR = 8, OVERTAKE_INTERVAL = 16 };
 enum { WILDCARDS_MOST = 8 }; /* with one literal prefix; filter.lua does not apply more */
 
 struct plan { /* a command that is being formed */
@@ -162,6 +163,28 @@ static void end_command(struct evb_read_command *command)
     command->queue = NULL;
 }
 
+/* Readers with tiny backlogs need a turn for every few events, so they keep the queue long. */
+static void let_large_read_overtake(struct evb_read_queue *queue)
+{
+    if (queue->overtake_wait > 0) {
+        queue->overtake_wait--;
+        return;
+    }
+
+    struct evb_node *first = queue->waiting.next;
+    int candidates = 0;
+    EVB_LIST_EACH(&queue->waiting, node) {
+        if (read_of(node)->request.most > OVERTAKE_FACTOR * read_of(first)->request.most) {
+            evb_list_remove(node);
+            evb_list_insert(first, node);
+            queue->overtake_wait = OVERTAKE_INTERVAL - 1;
+            return;
+        }
+        if (++candidates == CANDIDATES_MOST)
+            return;
+    }
+}
+
 static void send_next(struct evb_read_queue *queue)
 {
     struct plan plan = {.command = queue->commands, .head = read_of(queue->waiting.next)};
@@ -190,8 +213,10 @@ static void send_next(struct evb_read_queue *queue)
 static void send_waiting(struct evb_read_queue *queue)
 {
     while (!queue->answering && queue->in_flight < limit_of(queue) &&
-           !evb_list_empty(&queue->waiting))
+           !evb_list_empty(&queue->waiting)) {
+        let_large_read_overtake(queue);
         send_next(queue);
+    }
 }
 
 /* ---- replies ---- */

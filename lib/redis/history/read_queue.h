@@ -2,7 +2,8 @@
  * read_queue.h - bounds the pages that one partition's subscriptions have in flight. Beyond the
  * bound, reads wait in order of arrival. The first one then shares its command with those at nearby
  * positions: it names the patterns of all, and page_split.c gives each its own page. A reader
- * queues again for every page, so none waits for another to finish. Loop only.
+ * queues again for every page, so none waits for another to finish. A read with much more room
+ * than the first one may overtake at intervals. Loop only.
  */
 #ifndef EVB_REDIS_READ_QUEUE_H
 #define EVB_REDIS_READ_QUEUE_H
@@ -46,6 +47,7 @@ struct evb_read_queue {
         struct evb_sent sent;
     } commands[EVB_READS_MOST];
     int in_flight, shared;   /* commands; those of several reads */
+    int overtake_wait;       /* commands that must be sent before a read may overtake again */
     int answering;           /* replies that are being delivered; meanwhile, nothing is sent */
     int pipelined;           /* pages that readers have in their own pipelines */
     int64_t budget;          /* bytes of a shared page */
