@@ -352,6 +352,35 @@ local function options_of(pairs_given, only, but)
     return table.concat(options, " ")
 end
 
+-- ---- handles ----
+
+-- When the state closes, LuaJIT finalizes all cdata, even if a later finalizer of the program can still reach it. A
+-- handle's finalizer therefore clears its owner's field, so that later calls pass NULL, which the library refuses.
+local owners = setmetatable({}, { __mode = "kv" })
+
+-- Returns a function that makes a table the owner of the handle in this field, and returns the table.
+local function owning(field, free)
+    local function finalize(raw)
+        local owner = owners[raw]
+        if owner then
+            owner[field] = nil
+        end
+        free(raw)
+    end
+    return function(owner)
+        owners[ffi.gc(owner[field], finalize)] = owner
+        return owner
+    end
+end
+
+local function close_descriptor(descriptor)
+    ffi.C.close(descriptor[0])
+end
+
+local own_bus, own_event = owning("raw", lib.evbus_free), owning("raw", lib.evbus_event_unref)
+local own_subscription, own_queue = owning("raw", lib.evbus_unsubscribe), owning("queue", lib.evbus_queue_free)
+local own_descriptor = owning("descriptor", close_descriptor)
+
 -- ---- events ----
 
 -- The garbage collector does not see the events' data, which the library holds. It therefore gets extra work for each
@@ -531,7 +560,7 @@ end
 
 local function received(bus, raw, is_job)
     count_memory(raw)
-    return setmetatable({ bus = bus, raw = ffi.gc(raw, lib.evbus_event_unref), is_job = is_job }, Event)
+    return setmetatable(own_event({ bus = bus, raw = raw, is_job = is_job }), Event)
 end
 
 --- Tells the group that the event is handled.
@@ -686,9 +715,10 @@ local function ask(bus, poll, start, ...)
     if start(queue, unpack(arguments)) < 0 then
         return failed()
     end
+    local source = own_queue({ queue = queue })
     local answer
-    answer, message, code = next_event({ queue = queue }, poll, poll_queue)
-    release(lib.evbus_queue_free, queue)
+    answer, message, code = next_event(source, poll, poll_queue)
+    release(lib.evbus_queue_free, source.queue)
     if not answer then
         return nil, message, code
     end
@@ -757,7 +787,7 @@ function evbus.open(settings, extra)
     if raw == nil then
         return failed()
     end
-    return setmetatable({ raw = ffi.gc(raw, lib.evbus_free), publish_wait_ms = publish_wait_ms }, Bus)
+    return setmetatable(own_bus({ raw = raw, publish_wait_ms = publish_wait_ms }), Bus)
 end
 
 --- Waits until Redis has all that was published, and ends the bus. With evbus.poll, handlers in other coroutines finish
@@ -920,9 +950,8 @@ function Bus:subscribe(pattern, options, handler)
     if raw == nil then
         return failed()
     end
-    ffi.gc(raw, lib.evbus_unsubscribe)
     local remaining = not retries_in_place and tonumber(options.limit) or math.huge
-    return setmetatable({
+    local subscription = own_subscription({
         bus = self, raw = raw, queue = queue, handler = handler, in_group = options.group, remaining = remaining,
         is_observer = pattern:find("[*>]") or pattern:find("^glob:"), has_claim = options.claim,
         has_inputs = options.group or options.claim or options.durable or options.leader,
@@ -931,11 +960,8 @@ function Bus:subscribe(pattern, options, handler)
         latest = setmetatable({}, { __mode = "kv" }), unfinished = setmetatable({}, { __mode = "k" }),
         loops = {}, -- those that have yet to complete an event
         waiters = 0, -- the coroutines that are in evbus.poll
-    }, Subscription)
-end
-
-local function close_descriptor(descriptor)
-    ffi.C.close(descriptor[0])
+    })
+    return setmetatable(own_queue(subscription), Subscription)
 end
 
 -- The descriptor outlives the queue while coroutines wait for it. It is then readable, which wakes them.
@@ -1179,7 +1205,8 @@ function Subscription:fd()
         if fd < 0 then
             return fd
         end
-        self.descriptor = ffi.gc(ffi.new("int[1]", fd), close_descriptor)
+        self.descriptor = ffi.new("int[1]", fd)
+        own_descriptor(self)
     end
     return self.descriptor[0]
 end

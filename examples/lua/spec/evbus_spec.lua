@@ -118,6 +118,11 @@ describe("a bus without Redis", function()
         assert.is_true(assert(tonumber(growth), growth) < 200, growth .. " MiB")
     end)
 
+    it("gives a program's finalizer no freed handle", function()
+        local results = run("timeout 60 luajit spec/finalizers.lua 2>&1 && echo exited")
+        assert.are.equal("task\ttrue\ttrue\ttrue\nnil\tnil\tfalse\tnil\nexited", results)
+    end)
+
     it("lets LuaJIT compile none of its pairs() loops", function()
         assert.are.equal("ok", run("luajit spec/hot_options.lua 2>&1"))
     end)
