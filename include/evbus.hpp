@@ -20,6 +20,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <cstdio>
+#include <functional>
 #include <future>
 #include <initializer_list>
 #include <iterator>
@@ -35,6 +36,7 @@
 
 struct evbus {
     class error;
+    class delivery_error;
     class text;  /* any string, as an argument */
     class event; /* a shared handle: copies are the same event */
     class subscription;
@@ -48,6 +50,17 @@ struct evbus {
         std::chrono::time_point<std::chrono::system_clock, std::chrono::microseconds>;
     using settings = std::map<std::string, std::string>; /* see evbus_config(5) */
     static constexpr milliseconds forever{-1};
+
+    struct report {             /* see evbus_publish_report(3) */
+        int outcome;            /* EVBUS_ACKED, or EVBUS_LOCAL_DONE */
+        std::int64_t receivers; /* -1 if unknown, or EVBUS_DUPLICATE */
+    };
+
+    /* Sets the logger of all buses that are opened later; nullptr silences them. `level` is one of
+     * EVBUS_LOG_*. Several threads may call `log` at a time, and its exceptions are ignored. It is
+     * never destroyed, because a bus can still log after its destructor has returned. */
+    using logger = std::function<void(int level, std::string_view line)>;
+    static void set_log(int level, logger log);
 
     /* Text from outside as the value of an option. */
     static std::string quote(const text &value);
@@ -66,6 +79,7 @@ private:
             free_it(handle);
         }
     };
+    static void on_log(int level, const char *line, void *user) noexcept;
     static error last_error(int code);
     static int checked(int rc);
     template <class T>
@@ -85,6 +99,19 @@ public:
 
 private:
     int code_;
+};
+
+/* The delivery report of an event that Redis has not acknowledged. */
+class evbus::delivery_error : public error
+{
+public:
+    delivery_error(const error &cause, int outcome) : error(cause), outcome_(outcome) {}
+    /* EVBUS_UNKNOWN if the event may have been published. Otherwise EVBUS_FAILED, EVBUS_EXPIRED or
+     * EVBUS_EVICTED. */
+    int outcome() const noexcept { return outcome_; }
+
+private:
+    int outcome_;
 };
 
 /* Copies nothing but a std::string_view, which need not end with a NUL. */
@@ -172,6 +199,21 @@ inline int evbus::delay_in_ms(milliseconds delay)
                          "a longer one, publish an event with set_delay()\n",
                          stderr);
     return in_ms(delay);
+}
+
+inline void evbus::on_log(int level, const char *line, void *user) noexcept
+{
+    try {
+        (*static_cast<logger *>(user))(level, line);
+    } catch (...) { /* it must not unwind through C, and cannot be logged */
+    }
+}
+
+inline void evbus::set_log(int level, logger log)
+{
+    auto kept = log ? std::make_unique<logger>(std::move(log)) : nullptr;
+    checked(evbus_set_log(nullptr, level, kept ? &on_log : nullptr, kept.get()));
+    (void)kept.release();
 }
 
 inline std::string evbus::quote(const text &value)
@@ -378,6 +420,17 @@ public:
     {
         return checked(evbus_publish_event(raw(), event.raw(), flags));
     }
+    /* The future throws delivery_error. Do not wait for it on the bus's loop, where handlers run by
+     * default: that deadlocks. */
+    [[nodiscard]] std::future<report> publish_report(const event &event, int flags = 0) const
+    {
+        auto promise = std::make_unique<std::promise<report>>();
+        auto future = promise->get_future();
+        checked(evbus_publish_report(raw(), event.raw(), flags, &bus::on_delivery_report,
+                                     promise.get()));
+        (void)promise.release();
+        return future;
+    }
 
     template <class Handler>
     [[nodiscard]] subscription subscribe(const text &pattern, Handler &&handler) const
@@ -458,6 +511,10 @@ public:
     bool ready() const { return evbus_ready(raw()) > 0; }
     std::string health_json() const { return taken(evbus_health_json(raw())); }
     std::string stats_json() const { return taken(evbus_stats_json(raw())); }
+    std::string metrics_text() const { return taken(evbus_metrics_text(raw())); }
+
+    /* For later connections. nullptr restores the password of the settings. */
+    void set_password(const text &password) const { checked(evbus_set_password(raw(), password)); }
 
 private:
     /* What a failed handler needs to refuse a request. */
@@ -524,6 +581,18 @@ private:
         evbus_reply_error(owner.bus, raw, reason);
         /* Only success ends the retries of a claim. */
         return static_cast<int>(owner.has_claim ? result::handled : result::failed);
+    }
+
+    static void on_delivery_report(evbus_event *, int outcome, int code, std::int64_t receivers,
+                                   void *user) noexcept
+    {
+        const std::unique_ptr<std::promise<report>> promise(
+            static_cast<std::promise<report> *>(user));
+        if (code == 0)
+            promise->set_value({outcome, receivers});
+        else
+            promise->set_exception(
+                std::make_exception_ptr(delivery_error(last_error(code), outcome)));
     }
 
     static void answer(evbus_event *reply, int code, void *user) noexcept

@@ -147,6 +147,8 @@ private:
             open(line.at(1));
         else if (verb == "publish")
             bus_.publish(event_of(line));
+        else if (verb == "password")
+            bus_.set_password(line.at(1));
         else if (verb == "flush")
             bus_.flush(patience);
         else if (verb == "unlock")
@@ -163,6 +165,12 @@ private:
             return {std::to_string(subs_.at(line.at(1)).stat(line.at(2)))};
         if (verb == "request")
             return {data_of(bus_.request(event_of(line), patience))};
+        if (verb == "report") {
+            const auto report = bus_.publish_report(event_of(line)).get();
+            return {report.receivers == EVBUS_DUPLICATE ? "duplicate" : "acked"};
+        }
+        if (verb == "metrics")
+            return split(bus_.metrics_text(), '\n');
         if (verb == "unschedule")
             return {bus_.cancel(line.at(1), line.at(2), patience) ? "1" : "0"};
         if (verb == "lock")
@@ -255,7 +263,12 @@ private:
                 return event.reject("rejected " + id);
             else if (step == "postpone")
                 return event.postpone(1h);
-            else if (step == "publish")
+            else if (step == "confirm")
+                bus_.publish_report(evbus::event("out").set_id(id)).get();
+            else if (step == "gather")
+                for (const char *suffix : {"-0", "-1"})
+                    bus_.publish_report(evbus::event("out").set_id(id + suffix)).get();
+            else if (step == "publish" || step == "await")
                 bus_.publish(evbus::event("out").set_id(id));
             else if (step == "branch")
                 bus_.publish(
@@ -317,11 +330,17 @@ try {
     std::cin.tie(nullptr);
 
     evbus::settings settings;
-    for (int i = 1; i < argc; i++)
-        settings.insert(cut(argv[i], '='));
+    for (int i = 1; i < argc; i++) {
+        const auto [key, value] = cut(argv[i], '=');
+        if (key == "@log")
+            evbus::set_log(EVBUS_LOG_WARNING, [](int, std::string_view line) {
+                say({"log", std::string(line)});
+            });
+        else
+            settings.emplace(key == "@password" ? "redis.password" : key, value);
+    }
     driver driver(settings);
-    say(split("ready cancel due report dead groups trace log metrics password settings reconnect",
-              ' '));
+    say(split("ready cancel due dead groups trace settings reconnect", ' '));
     std::thread(&driver::serve, &driver).detach();
     int number = 0;
     sigwait(&term, &number);

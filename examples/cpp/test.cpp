@@ -54,6 +54,7 @@ public:
         waitpid(pid_, nullptr, 0);
         pid_ = 0;
     }
+    const std::filesystem::path &folder() const { return folder_; }
     std::string url() const { return "unix://" + (folder_ / "redis").string(); }
 
 private:
@@ -540,4 +541,56 @@ TEST_CASE("a delay beyond the library's range causes one warning")
     dup2(original, STDERR_FILENO);
     close(original);
     (void)std::fclose(log);
+}
+
+TEST_CASE("a delivery report has the outcome and the receivers")
+{
+    const server server;
+    const evbus::event event("task");
+    const auto report = connected(server).publish_report(event).get();
+    CHECK(report.outcome == EVBUS_ACKED);
+    CHECK(report.receivers == 0);
+    CHECK(event.position());
+
+    const auto bus = local();
+    CHECK(bus.publish_report(evbus::event("task")).get().outcome == EVBUS_LOCAL_DONE);
+    CHECK(error_of([&] { (void)bus.publish_report(event); }).code() == EVBUS_EINVAL);
+}
+
+// An event in the outbox file may still be published by the next process.
+TEST_CASE("a delivery report tells a failure from an unknown outcome")
+{
+    server server;
+    server.stop();
+    for (const int outcome : {EVBUS_FAILED, EVBUS_UNKNOWN}) {
+        evbus::settings settings{{"redis.url", server.url()}, {"outbox.bytes", "1MiB"}};
+        if (outcome == EVBUS_UNKNOWN)
+            settings["outbox.file"] = server.folder() / "outbox";
+        auto report = evbus::bus(settings).publish_report(evbus::event("task"));
+
+        try {
+            report.get();
+            FAIL("the report is a success");
+        } catch (const evbus::delivery_error &error) {
+            CHECK(error.outcome() == outcome);
+            CHECK(error.code() == EVBUS_ECLOSED);
+        }
+    }
+}
+
+TEST_CASE("a logger may throw, and can be removed")
+{
+    static std::atomic_int lines{0};
+    CHECK(error_of([] { evbus::set_log(99, nullptr); }).code() == EVBUS_EINVAL);
+    evbus::set_log(EVBUS_LOG_INFO, [](int level, std::string_view line) {
+        lines += level == EVBUS_LOG_INFO && line == "logged: closed";
+        throw std::runtime_error("the disk is full");
+    });
+    const evbus::settings settings{{"bus.name", "logged"}};
+    evbus::bus(settings).close(30s);
+    CHECK(lines == 1);
+
+    evbus::set_log(EVBUS_LOG_INFO, nullptr);
+    evbus::bus(settings).close(30s);
+    CHECK(lines == 1);
 }

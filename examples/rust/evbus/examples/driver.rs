@@ -1,14 +1,15 @@
 //! The Rust driver of the conformance suite; tests/bindings/conformance/README.md has its protocol.
+use evbus::service::{set_log, Service};
 use evbus::{sys, Bus, Draft, Event, Queue, Subscription};
 use std::collections::{HashMap, HashSet};
 use std::error::Error;
 use std::os::raw::c_int;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::{mpsc, Arc, Condvar, Mutex};
 use std::time::Duration;
 use std::{env, io, thread};
 
-const MISSING: &str = "cancel due report dead groups trace log metrics password settings reconnect";
+const MISSING: &str = "cancel due dead groups trace settings reconnect";
 const PATIENCE: Duration = Duration::from_secs(30);
 const SIGINT: c_int = 2;
 const SIGTERM: c_int = 15;
@@ -35,7 +36,13 @@ fn main() -> evbus::Result<()> {
     // SAFETY: the handler only stores to an atomic.
     unsafe { signal(SIGTERM, stop) };
     let args: Vec<String> = env::args().skip(1).collect();
-    let bus = Bus::open(args.iter().filter_map(|arg| arg.split_once('=')))?;
+    if args.iter().any(|arg| arg == "@log") {
+        set_log(sys::EVBUS_LOG_WARNING, |_, line| println!("log\t{line}"))?;
+    }
+    let settings = args.iter().filter_map(|arg| arg.split_once('='));
+    let bus = Bus::open(
+        settings.map(|(key, value)| (key.replace("@password", "redis.password"), value)),
+    )?;
     let driver: &Driver = Box::leak(Box::new(Driver {
         bus,
         open: Mutex::default(),
@@ -83,6 +90,7 @@ impl Driver {
                 self.opened.notify_all();
             }
             ["publish", event @ ..] => self.bus.send(draft_of(event), 0).map(drop)?,
+            ["password", password] => self.bus.set_password(password)?,
             ["flush"] => self.bus.flush(PATIENCE)?,
             ["unlock", key] => self.bus.release(key)?,
             ["stat", sub, name] => return Ok(vec![subs[*sub].stat(name).to_string()]),
@@ -95,6 +103,11 @@ impl Driver {
         let flag = |value: bool| vec![u8::from(value).to_string()];
         Ok(match line {
             ["request", event @ ..] => vec![data_of(&self.bus.request(draft_of(event), PATIENCE)?)],
+            ["report", event @ ..] => match self.confirm(draft_of(event))? {
+                sys::EVBUS_DUPLICATE => vec!["duplicate".into()],
+                _ => vec!["acked".into()],
+            },
+            ["metrics"] => self.bus.metrics_text()?.lines().map(String::from).collect(),
             ["unschedule", kind, id] => flag(self.bus.cancel(kind, id, PATIENCE)?),
             ["lock", key] => flag(self.bus.claim(key, Duration::ZERO, PATIENCE)?),
             ["history", query @ ..] => {
@@ -103,6 +116,17 @@ impl Driver {
             }
             _ => panic!("unknown command: {line:?}"),
         })
+    }
+
+    /// Waits for the delivery report, and returns its receivers.
+    fn confirm(&self, draft: Draft) -> evbus::Result<i32> {
+        let (sender, report) = mpsc::channel();
+        self.bus.send_report(draft, 0, move |result| sender.send(result).unwrap())?;
+        report
+            .recv()
+            .unwrap()
+            .map(|report| report.receivers as i32)
+            .map_err(|failure| failure.error)
     }
 
     fn start_loop(&'static self, name: &str, pattern: &str, options: &[&str]) -> evbus::Result<()> {
@@ -168,7 +192,13 @@ impl Driver {
                 "fail" => return Err(format!("broken {id}").into()),
                 "reject" => return Ok(event.reject(&format!("rejected {id}"))?),
                 "postpone" => return Ok(event.postpone(Duration::from_secs(3600))?),
-                "publish" => self.bus.send(Draft::new("out").id(id), 0).map(drop)?,
+                "confirm" => self.confirm(Draft::new("out").id(id)).map(drop)?,
+                "gather" => {
+                    for suffix in ["-0", "-1"] {
+                        self.confirm(Draft::new("out").id(&format!("{id}{suffix}")))?;
+                    }
+                }
+                "publish" | "await" => self.bus.send(Draft::new("out").id(id), 0).map(drop)?,
                 "branch" => {
                     let out = Draft::new("out").id(id).cause(event);
                     self.bus.send(out.correlation("own").attr("traceparent", "own"), 0)?;

@@ -18,6 +18,7 @@ mod event;
 mod queue;
 mod reason;
 mod scope;
+pub mod service;
 mod subscription;
 
 pub use bus::{quote, Bus};
