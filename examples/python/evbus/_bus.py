@@ -25,8 +25,8 @@ from ._handler import Callback, Spec, Trace
 from ._inputs import in_job, inherit, name_trigger, tie_to_input
 from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
-from ._lib import BusHandle, Code, Error, Timeout, api, error, lib
-from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Option, Scope, Settings, When
+from ._lib import BusHandle, Code, Error, Timeout, api, borrowed_text, error, lib
+from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Scope, Setting, Settings, When
 from ._options import LONGEST_MS, given, option_string
 from ._queue import BATCH
 from ._room import Waiters, when_room
@@ -79,7 +79,7 @@ class Bus:
         trace_publish: Optional[Trace] = None,
         trace_handle: Optional[Trace] = None,
         keep_thread_locals: Optional[bool] = False,
-        **settings: Optional[Option],
+        **settings: Optional[Setting],
     ) -> None:
         hooks = {"password_source": password_source, "trace_publish": trace_publish, "trace_handle": trace_handle}
         for name, hook in hooks.items():
@@ -632,7 +632,7 @@ class Bus:
 
     def node(self) -> str:
         """The unique id of the bus."""
-        return str(api.evbus_node(self.handle).decode())
+        return borrowed_text(api.evbus_node(self.handle))
 
 
 def _event(

@@ -46,12 +46,19 @@ def _is_busy(bus: BusHandle) -> bool:
     return any(handler.is_busy() for handler in list(bus.handlers))
 
 
+def _report_loop_states(bus: BusHandle) -> None:
+    for handler in list(bus.handlers):
+        if isinstance(handler, Tasks):
+            handler.report_loop_state()
+
+
 def _wait(bus: BusHandle, timeout: float, for_handlers: bool = True) -> None:
     """The library gives up on events in flight shortly before its timeout. That suits a loop, which may hold its last
     event forever. A handler is known to be working, so the library waits for it without a limit."""
     end = time.monotonic() + timeout
     was_busy = None
     while True:
+        _report_loop_states(bus)
         left = max(0, end - time.monotonic())
         busy = for_handlers and _is_busy(bus)
         if busy != was_busy:
@@ -79,6 +86,8 @@ def _timeout(bus: BusHandle, given: Optional[Seconds]) -> float:
 
 
 def close(bus: BusHandle, given: Optional[Seconds]) -> None:
+    if not bus:  # the garbage collector has closed it
+        return
     if in_handler(bus):
         _begin(bus, UNLIMITED)
         return
@@ -101,21 +110,42 @@ async def _on_thread(wait: Callable[..., object], *arguments: object) -> None:
         executor.shutdown(wait=False)
 
 
+async def _cancel_busy_coroutines(bus: BusHandle) -> bool:
+    """False: there are none."""
+    late = [handler for handler in _coroutines(bus) if handler.is_busy()]
+    if late:
+        log.warning("closing has cancelled the handlers of %s", ", ".join(handler.pattern for handler in late))
+        await asyncio.wait([asyncio.ensure_future(handler.cancel_calls()) for handler in late], timeout=GRACE)
+    return bool(late)
+
+
 async def aclose(bus: BusHandle, given: Optional[Seconds]) -> None:
-    if in_handler(bus) or any(handler.is_caller() for handler in _coroutines(bus)):
+    if not bus:
+        return
+
+    handlers = _coroutines(bus)
+    for handler in handlers:
+        handler.await_backlog()
+    if in_handler(bus) or any(handler.is_caller() for handler in handlers):
         _begin(bus, UNLIMITED)
         return
 
     timeout = _timeout(bus, given)
     release_own_events(bus)
+    was_busy = False  # at the timeout; on a blocked event loop, the handlers may finish before this task continues
+
+    def wait() -> None:
+        nonlocal was_busy
+        try:
+            _wait(bus, timeout)
+        finally:
+            was_busy = any(handler.is_busy() for handler in handlers)
+
     try:
-        await _on_thread(_wait, bus, timeout)
+        await _on_thread(wait)
     except Timeout:
-        late = [handler for handler in _coroutines(bus) if handler.is_busy()]
-        if not late:
+        if not (await _cancel_busy_coroutines(bus) or was_busy):
             raise
-        log.warning("closing has cancelled the handlers of %s", ", ".join(handler.pattern for handler in late))
-        await asyncio.wait([asyncio.ensure_future(handler.cancel_calls()) for handler in late], timeout=GRACE)
         try:
             await _on_thread(_wait, bus, GRACE)
         except Timeout as problem:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import ctypes
 import struct
+import threading
 import weakref
 from ctypes import byref, c_void_p
 from datetime import date, datetime, timedelta, timezone
@@ -66,6 +67,26 @@ class _cached(Generic[T]):
         return value
 
 
+class Loan:
+    """The time during which a Batch lends its C events.
+
+    At the end, the batch gives each surviving Event a reference of its own. It misses those that only a finalizer can
+    reach, because the garbage collector clears weak references first.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.RLock()  # finalizers run on any thread
+        self._has_ended = False
+
+    def reference(self, address: int) -> Optional[EventHandle]:
+        with self._lock:
+            return None if self._has_ended else lib.evbus_event_ref(address)
+
+    def end(self) -> None:
+        with self._lock:
+            self._has_ended = True
+
+
 class Event:
     """An event. Its data is bytes, or anything that JSON knows; `json` is data that is JSON text already.
 
@@ -80,6 +101,7 @@ class Event:
 
     _bus: Optional[BusHandle] = None
     _address = 0  # of the C event, while a Batch lends it
+    _loan: Optional[Loan] = None
     _value: Optional[Record] = None  # set once the event cannot change
     _parsed: Optional[Dict[str, Any]] = None  # the fields of _value
     _schedule: Optional[Tuple[str, int]] = None  # the library has no getter for it
@@ -206,8 +228,8 @@ class Event:
     @_cached
     def handle(self) -> EventHandle:
         """The C event, for the functions of evbus.lib."""
-        handle: EventHandle = lib.evbus_event_ref(self._address) if self._address else self._rebuilt().handle
-        return handle
+        handle = self._loan.reference(self._address) if self._loan else None
+        return handle or self._rebuilt().handle
 
     def _rebuilt(self) -> Event:
         fields = self._fields()
@@ -231,7 +253,7 @@ class Event:
         return event
 
     def __getstate__(self) -> Dict[str, Any]:
-        local = ("handle", "_bus", "_address", "_cause", "_lent_attrs")
+        local = ("handle", "_bus", "_address", "_loan", "_cause", "_lent_attrs")
         state = {name: value for name, value in vars(self).items() if name not in local}
         return {**state, "_value": self._record()}
 

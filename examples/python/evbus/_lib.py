@@ -82,15 +82,27 @@ def error(code: int, message: str = "") -> Error:
     return kind(code, message)
 
 
-class Handle(c_void_p):
-    """A pointer from the library. It is given back with Python's last reference to it, so never during a call."""
+def borrowed_text(result: Optional[bytes]) -> str:
+    """The result of a function that returns NULL on failure."""
+    if result is None:
+        raise error(lib.evbus_last_code())
+    return result.decode()
 
-    release: ClassVar[Callable[[c_void_p], object]]
+
+class Handle(c_void_p):
+    """A pointer from the library. It is given back with Python's last reference to it, so never during a call.
+
+    The finalizers of a reference cycle run in any order, so others can still reach a released handle. It is NULL by
+    then, which the library refuses.
+    """
+
+    release: ClassVar[Callable[[Optional[int]], object]]
     __hash__ = object.__hash__
 
     def __del__(self) -> None:
         if self:
-            type(self).release(self)
+            address, self.value = self.value, None
+            type(self).release(address)
 
     def __copy__(self) -> Handle:
         return self  # a second object would release the pointer a second time
@@ -129,6 +141,7 @@ class BusHandle(Handle):
         if self.value and self.pid == os.getpid():
             self.being_freed[self.value] = time.monotonic() + self.close_timeout
             arguments = (self.value, 0 if self.closing else self.close_timeout, self.password_source)
+            self.value, self.closing = None, True
             try:
                 _thread.start_new_thread(self.free, arguments)
             except RuntimeError:  # the interpreter is exiting
@@ -140,7 +153,7 @@ class BusHandle(Handle):
             lib.evbus_close(address, round(timeout * 1000))
         except Error:
             pass  # evbus_free() logs what is lost
-        cls.release(c_void_p(address))
+        cls.release(address)
         cls.being_freed.pop(address, None)
 
 
@@ -285,6 +298,7 @@ PRIVATE_FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_publish_report": (c_int, c_void_p, c_void_p, c_int, REPORT_FN, c_void_p),
     "evbus_sub_stat": (c_int64, c_void_p, String),
     "evbus_queue_stat": (c_int64, c_void_p, String),
+    "evbus_queue_expect_consumer": (c_int, c_void_p, c_int),
     "evbus_queue_next_many": (c_int, c_void_p, c_int, c_void_p, c_void_p, c_int),
     "evbus_answer_result": (c_int64, c_void_p),
     "evbus_answer_text": (c_char_p, c_void_p),

@@ -15,11 +15,12 @@ from typing import Any, Callable, Dict, Literal, Mapping, Optional, Union
 
 from . import _servers
 from ._arguments import INT_MAX, as_optional_text, as_path, as_seconds, as_utc, log, warn
-from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, Error, api, error, lib
+from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, Error, api, borrowed_text, error, lib
 from ._messages import in_python_terms
 
 Option = Union[str, int, bool, timedelta, date, Enum, PurePath]
 Options = Dict[str, Option]
+Setting = Union[Option, bytes, bytearray, memoryview]  # only PEM_SETTINGS take bytes
 Duration = Union[str, timedelta]  # a text has a unit: "500ms", "30s"
 Moment = Union[str, timedelta, date]  # an age, a time, a position, or a word such as "all"
 Scope = Literal["both", "local", "redis"]
@@ -34,6 +35,7 @@ LEVELS = (logging.NOTSET, logging.ERROR, logging.WARNING, logging.INFO, logging.
 ACKS = ("next", "call", "explicit")
 SHARED = ("group", "durable", "leader", "claim")  # options that make a subscription share work with other processes
 NAMES = (*SHARED, "type", "id", "correlation")  # options that take any text
+PEM_SETTINGS = ("tls.ca.pem", "tls.ca.extra", "tls.cert.pem", "tls.key.pem")
 LONGEST_MS = {  # the library's limits for timeouts
     "timeout": INT_MAX,
     "request_timeout": 86_400_000,
@@ -108,6 +110,13 @@ def _is_text_setting(name: str) -> bool:
     return True
 
 
+def _setting_text(name: str, value: Any) -> str:
+    if isinstance(value, (bytes, bytearray, memoryview)) and name.replace("_", ".") in PEM_SETTINGS:
+        # Binary data, such as DER, also reaches the library, whose error message names the setting.
+        return bytes(value).replace(b"\0", b" ").decode(errors="replace")
+    return option_text(_converted(name, value, _is_text_setting))
+
+
 def option_text(value: Option) -> str:
     if isinstance(value, datetime):
         return as_utc("a time", value).isoformat(timespec="milliseconds")
@@ -140,7 +149,7 @@ class Settings:
 
     def __init__(
         self,
-        values: Options,
+        values: Mapping[str, Setting],
         file: Optional[FilePath],
         env_prefix: Optional[str],
         password_source: Optional[Callable[[], str]],
@@ -148,7 +157,7 @@ class Settings:
         self._config = lib.evbus_config_new()
         default_name = self.get("bus.name")
         for key, value in values.items():
-            self.set(key.replace("_", "."), option_text(_converted(key, value, _is_text_setting)))
+            self.set(key.replace("_", "."), _setting_text(key, value))
         if file is not None:
             api.evbus_config_load_file(self._config, as_path("config_file", file))
         lib.evbus_config_load_env(self._config, as_optional_text("env_prefix", env_prefix))
@@ -162,7 +171,7 @@ class Settings:
         self.queue_size = int(self.get("queue.size"))
 
     def get(self, key: str) -> str:
-        return str(lib.evbus_config_get(self._config, key).decode())
+        return borrowed_text(lib.evbus_config_get(self._config, key))
 
     def set(self, key: str, value: str) -> None:
         lib.evbus_config_set(self._config, key, value)

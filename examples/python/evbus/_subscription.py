@@ -27,6 +27,10 @@ from ._queue import BATCH, Queue
 S = TypeVar("S", bound="Subscription")
 
 FAILURE_LINE = "the handler of %s failed: %s, event %s"
+SHARING_LINE = (
+    "%s: several tasks wait on one subscription, so %s: pass concurrency= with the number of tasks to events(), and "
+    "call event.ack() for each event from aget()"
+)
 
 STATISTICS = ("delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "lag_ms", "slow")
 EXPLICIT = ("leader", "claim", "poll", "concurrency")  # options of a loop that need ack=explicit
@@ -94,6 +98,7 @@ class Events(Subscription):
         self._leaving_fails = self._in_group or str(options.get("retries", 0)) != "0"
         self._has_inputs = any(name in options for name in SHARED)
         self._ends_by_itself = not self.settles and options.get("ack") != "call"  # when the next event is taken
+        self._warns_of_sharing = self._has_inputs and not self._explicit
         self._last: Optional[weakref.ref[Event]] = None
         room: Options = {}
         if self._explicit:
@@ -165,7 +170,19 @@ class Events(Subscription):
                     raise timed_out(problem, timeout) from None
 
             assert queue  # else the subscription had ended, which is not a timeout
+            self._warn_if_shared(queue)
             await queue.readable(left)
+
+    def _warn_if_shared(self, queue: Queue) -> None:
+        """Call it before a task waits. Without ack=explicit, the library treats a thread's tasks as one consumer."""
+        if not (self._warns_of_sharing and queue.has_waiting_task()):
+            return
+
+        self._warns_of_sharing = False
+        if self._in_group:
+            log.warning(SHARING_LINE, self.pattern, "closing does not wait for their running jobs")
+        else:
+            log.warning(SHARING_LINE, self.pattern, "they acknowledge each other's unfinished events")
 
     def _clear_frames(self, problem: BaseException) -> None:
         """The frames of a wait would keep the queue's descriptors until a garbage collection. A queue whose events
@@ -279,6 +296,8 @@ class Events(Subscription):
 def _release(event: Event) -> None:
     """Closing waits while the thread that took an event has a reference to it, as a loop's variable does. The library
     does not count a reference that another thread has made."""
+    if not event.handle:  # the garbage collector has released it
+        return
     with suppress(RuntimeError):  # no thread can be started
         event.handle = on_new_thread(lib.evbus_event_ref, event.handle.value)
 
@@ -332,6 +351,7 @@ class _AsyncLoop:
                 break
             if event:
                 return event
+            self._events._warn_if_shared(queue)
             await queue.readable()
         raise StopAsyncIteration
 

@@ -107,6 +107,9 @@ class Tasks(Handler):
         """The last task of the run has ended."""
         if run is not self._run:
             return
+        run.is_awaited = False
+        self.report_loop_state()
+
         self._ended = not run.finished.cancelled()
         if not self._ended:
             self._interrupt(run)
@@ -122,6 +125,18 @@ class Tasks(Handler):
     def is_busy(self) -> bool:
         run = self._run
         return run is not None and run.loop.is_running() and (run.running > 0 or self._has_backlog())
+
+    def await_backlog(self) -> None:
+        """Make closing wait for the backlog, however long the present event loop is busy with other work."""
+        if self._run:
+            self._run.is_awaited = True
+            self.report_loop_state()
+
+    def report_loop_state(self) -> None:
+        """Closing must not wait for an event loop that has stopped, which the library cannot tell from a busy one."""
+        run, queue = self._run, self._queue
+        if queue:
+            queue.expect_consumer(run is not None and run.is_awaited and run.loop.is_running())
 
     async def ended(self, timeout: Optional[float] = None) -> None:
         if self._run:
@@ -174,6 +189,7 @@ class _Run:
         self._turn = asyncio.Lock()
         self._calls = 0  # since the event loop last had a turn
         self.running = 0
+        self.is_awaited = False  # aclose() was called on this event loop
         self.loop = loop
         self.finished = loop.create_future()  # cancelled: the run was interrupted
         self.tasks: List[asyncio.Task[None]] = [loop.create_task(self._supervise())]
