@@ -8,6 +8,9 @@ const { types } = require('node:util');
 /** The options of subscriptions and queries that take any text, so that the library cannot refuse a mistake. */
 const NAMES = new Set(['claim', 'correlation', 'durable', 'group', 'id', 'leader', 'type']);
 
+/** The settings that also take a Buffer. */
+const PEM_SETTINGS = new Set(['tls.ca.pem', 'tls.ca.extra', 'tls.cert.pem', 'tls.key.pem']);
+
 /** The options for which null means "none", and not "not given". */
 const NULLABLE = new Set(['attributes', 'env', 'logger']);
 
@@ -133,7 +136,7 @@ function toOptions({ name, example, callback }, given, warn) {
  * The settings of new Bus(). A string is the URL of Redis.
  * @param {any} settings
  * @param {Warn} warn
- * @returns {import('./evbus.js').Settings | undefined}
+ * @returns {import('./evbus.js').SettingsWithPem | undefined}
  */
 function toSettings(settings, warn) {
   if (!settings) return undefined;
@@ -154,6 +157,10 @@ function toSettings(settings, warn) {
  */
 function toValue(name, value, takesAnyText, warn) {
   if (typeof value === 'string') return text(name, value);
+  if (PEM_SETTINGS.has(name) && types.isUint8Array(value)) {
+    // Binary data, such as DER, also reaches the library, whose error message names the setting.
+    return Buffer.from(value).toString().replaceAll('\0', ' ');
+  }
   if (types.isDate(value)) {
     if (Number.isNaN(value.getTime())) throw new RangeError(`${name} must be a valid Date`);
     return value.toISOString();

@@ -44,6 +44,8 @@ async function closeBus(bus, answers, subscriptions, timeout) {
   for (const subscription of kept) subscription.close();
   const inTime = await isDoneBy(Promise.all(kept.map(({ closed }) => closed)), end);
 
+  for (const subscription of subscriptions) subscription.reportConsumer();
+
   // The shortest timeout limits the library's wait for a first connection, and the last its wait for handlers.
   answers.ask('evbus_queue_close_bus', [Math.min(timeout, LONGEST)], () => {}).catch(() => {});
   // The deadline is applied here: the library would stop waiting for handlers a second before it.

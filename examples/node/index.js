@@ -116,7 +116,7 @@ class Bus {
   onerror = (error, event) => this.#logFailure(error, event);
 
   /**
-   * @param {import('./evbus.js').Settings | string | null} [settingsOrUrl]
+   * @param {import('./evbus.js').SettingsWithPem | string | null} [settingsOrUrl]
    * @param {unknown[]} options
    */
   constructor(settingsOrUrl, ...options) {

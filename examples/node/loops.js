@@ -6,14 +6,16 @@ const { whenLost } = require('./lost.js');
 /** @typedef {import('./evbus.js').Event} Event */
 /**
  * @typedef {object} Source what the loops need from their subscription
- * @property {{ handle: bigint | null, close(): void }} subscription
+ * @property {{ handle: bigint | null, close(): void, reportConsumer(): void }} subscription
  * @property {import('./subscription.js').Host} host
  * @property {ReturnType<typeof import('./options.js').readOptions>} options
  * @property {InstanceType<typeof import('./delivery.js').Deliveries>} deliveries
  * @property {() => Promise<{ events: Event[], deliveries: Delivery[] }>} takeOne
+ * @property {() => void} onReadAhead
  */
 /**
  * @typedef {object} LoopState it outlives its loop
+ * @property {number} pending the calls of next() that have no event yet
  * @property {Delivery} [current]
  * @property {WeakRef<Event>} [event] the current one, which the program may keep for longer than the loop
  */
@@ -22,6 +24,8 @@ class Loops {
   #source;
   /** The number of events that the loops have taken, without polls. */
   #taken = 0;
+  /** The number of loops that wait for an event. */
+  #waiting = 0;
   #hasLostLoop = false;
 
   /** @param {Source} source */
@@ -29,12 +33,19 @@ class Loops {
     this.#source = source;
   }
 
+  get isWaiting() {
+    return this.#waiting > 0;
+  }
+
   start() {
     const { subscription } = this.#source;
     /** @type {LoopState} */
-    const state = {};
+    const state = { pending: 0 };
     const loop = this.#run(state);
     if (subscription.handle !== null) whenLost(loop, subscription, this.#onLost.bind(this, state));
+
+    const next = loop.next.bind(loop);
+    loop.next = () => (this.#countNext(state), next());
 
     // At once: the generator would first wait for the event that a pending next() has asked for.
     for (const name of /** @type {const} */ (['return', 'throw'])) {
@@ -51,6 +62,22 @@ class Loops {
     if ([...deliveries].every(({ isAbandoned }) => isAbandoned)) subscription.close();
   }
 
+  /**
+   * A second pending call of next() acknowledges the event of the first as soon as it arrives.
+   * @param {LoopState} state
+   */
+  #countNext(state) {
+    const { subscription, options, onReadAhead } = this.#source;
+    const canLoseEvents = options.isReliable && !options.isManual && subscription.handle !== null;
+    if (++state.pending > 1 && canLoseEvents) onReadAhead();
+  }
+
+  /** @param {1 | -1} change */
+  #countWaiting(change) {
+    this.#waiting += change;
+    this.#source.subscription.reportConsumer();
+  }
+
   /** @param {LoopState} state */
   async *#run(state) {
     const { subscription, options, deliveries, takeOne } = this.#source;
@@ -58,7 +85,10 @@ class Loops {
 
     // The library ends a subscription only when nothing is in flight, but a stream may acknowledge at its end.
     for (let left = isManual ? limit : Infinity; left > 0;) {
+      this.#countWaiting(1);
       const { events, deliveries: taken } = await takeOne();
+      this.#countWaiting(-1);
+      state.pending--;
       if (subscription.handle === null) return;
 
       state.current = taken[0];

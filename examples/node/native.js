@@ -45,6 +45,7 @@ char *evbus_metrics_text_many(const evbus *const *buses, int count);
 evbus_queue *evbus_queue_open(evbus *bus, const char *options);
 void evbus_queue_free(evbus_queue *queue);
 int evbus_queue_fd_dup(evbus_queue *queue);
+int evbus_queue_expect_consumer(evbus_queue *queue, int on);
 int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **events, int64_t *tags, int max);
 evbus_sub *evbus_queue_subscribe(evbus_queue *queue, const char *pattern, const char *options, int64_t tag);
 int evbus_sub_wait(evbus_sub *sub, int timeout_ms);

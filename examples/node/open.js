@@ -46,7 +46,7 @@ function environment() {
 }
 
 /**
- * @param {import('./evbus.js').Settings | undefined} settings
+ * @param {import('./evbus.js').SettingsWithPem | undefined} settings
  * @param {Pick<import('./evbus.js').BusOptions, 'env' | 'file'>} sources
  * @param {import('./log.js').Warn} warn
  */

@@ -48,6 +48,11 @@ class Queue {
     else this.#socket.unref();
   }
 
+  /** @param {boolean} on whether closing waits for the backlog even while no event is taken */
+  expectConsumer(on) {
+    if (this.handle !== null) C.evbus_queue_expect_consumer(this.handle, Number(on));
+  }
+
   free() {
     queues.release(this.handle);
     this.handle = null;

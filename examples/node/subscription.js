@@ -72,7 +72,8 @@ class Subscription {
   #promises = new Map();
   /** @type {InstanceType<typeof Loops> | undefined} */
   #loops;
-  #hasConsumer = false;
+  #hasHandler = false;
+  #hasWarnedOfReadAhead = false;
   #restAt = 0;
   /** @type {Array<(value?: unknown) => void>} */
   #waiting = [];
@@ -196,7 +197,15 @@ class Subscription {
 
   /** Closes it if nothing takes its events. */
   closeIfUnused() {
-    if (!this.#hasConsumer) this.close();
+    if (!this.#hasHandler && !this.#loops) this.close();
+  }
+
+  /**
+   * While the bus closes, the library cannot tell a busy event loop from a consumer that has stopped. A handler, or a
+   * loop that waits for an event, is certain to continue.
+   */
+  reportConsumer() {
+    if (this.#host.isClosing) this.#queue.expectConsumer(this.#hasHandler || Boolean(this.#loops?.isWaiting));
   }
 
   /** Whether abandon() would leave events unhandled. */
@@ -237,7 +246,6 @@ class Subscription {
   }
 
   [Symbol.asyncIterator]() {
-    this.#hasConsumer = true;
     if (this.#options.isReliable && !this.#options.isManual) this.#warnOfStream();
 
     this.#loops ??= new Loops({
@@ -246,6 +254,7 @@ class Subscription {
       options: this.#options,
       deliveries: this.#deliveries,
       takeOne: () => this.#take(1),
+      onReadAhead: () => this.#warnOfReadAhead('several calls of next() wait on one iterator'),
     });
     return this.#loops.start();
   }
@@ -253,15 +262,23 @@ class Subscription {
   /** Only the call stack shows that the iterator is for a stream. */
   #warnOfStream() {
     if (!new Error().stack?.split('\n', 4)[3]?.includes('node:internal/streams/')) return;
-    const remedy = "subscribe with ack: 'manual' and call event.ack()";
-    const problem = 'a stream reads ahead, so events are acknowledged before they are processed';
+    this.#warnOfReadAhead('a stream reads ahead');
+  }
+
+  /** @param {string} cause */
+  #warnOfReadAhead(cause) {
+    if (this.#hasWarnedOfReadAhead) return;
+    this.#hasWarnedOfReadAhead = true;
+
+    const remedy = "subscribe with ack: 'manual' and a concurrency, and call event.ack()";
+    const problem = `${cause}, so events are acknowledged before they are processed`;
     this.#host.log(WARNING, `${this.pattern}: ${problem}: ${remedy}`);
   }
 
   /** @param {Handler} handler */
   async #serve(handler) {
     const { batch, concurrency, isManual } = this.#options;
-    this.#hasConsumer = true;
+    this.#hasHandler = true;
     watch(this.handle, 1);
     await null; // the handler may use what on() returns
     while (this.handle !== null) {

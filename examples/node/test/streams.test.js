@@ -52,6 +52,30 @@ test('a stream with automatic acknowledgement is warned of, and a loop is not', 
   assert.match(logger.lines.join(), /ack: 'manual'/);
 });
 
+for (const [name, options, warnings] of [
+  ['a group', { group: 'pool' }, 1],
+  ['a durable subscription', { durable: 'pool' }, 1],
+  ['manual acknowledgement', { group: 'manual', ack: 'manual', concurrency: 3 }, 0],
+  ['a plain subscription', {}, 0],
+]) {
+  test(`${name}: concurrent calls of next() cause ${warnings ? 'one' : 'no'} warning`, async () => {
+    const iterator = bus.subscribe('idle', options)[Symbol.asyncIterator]();
+    await Promise.all([iterator.next(), iterator.next(), iterator.next(), iterator.return()]);
+    assert.equal(logger.lines.filter((line) => /next\(\).*ack: 'manual'/.test(line)).length, warnings);
+  });
+}
+
+test('separate iterators, and calls of next() after the end, cause no warning', async () => {
+  const jobs = await subscribe('turn', { group: 'turns', concurrency: 2, limit: 5 });
+  async function work() {
+    const iterator = jobs[Symbol.asyncIterator]();
+    while (!(await iterator.next()).done);
+    await Promise.all([iterator.next(), iterator.next()]);
+  }
+  await Promise.all([work(), work()]);
+  assert.deepEqual(logger.lines, []);
+});
+
 test('destroying a stream that waits for events closes the subscription', async () => {
   const subscription = bus.subscribe('nothing', { ack: 'manual' });
   const stream = Readable.from(subscription).resume();

@@ -1,4 +1,4 @@
-// tls.test.js - NODE_EXTRA_CA_CERTS, which a process reads when it starts.
+// tls.test.js - PEM settings, and NODE_EXTRA_CA_CERTS, which a process reads when it starts.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -7,6 +7,7 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { Bus } from '../index.js';
 import { Redis } from './redis.js';
 
 const module = JSON.stringify(fileURLToPath(new URL('../index.js', import.meta.url)));
@@ -60,4 +61,21 @@ test('a setting that names CAs replaces NODE_EXTRA_CA_CERTS', () => {
 test('NODE_EXTRA_CA_CERTS is ignored without TLS, or if its file is missing', () => {
   assert.equal(connect(redis.settings, { NODE_EXTRA_CA_CERTS: own }), 'connected');
   assert.equal(connect(secure, { NODE_EXTRA_CA_CERTS: 'missing', SSL_CERT_FILE: own }), 'connected');
+});
+
+test('the PEM settings take Buffers', async (t) => {
+  const pem = readFileSync(own);
+  const bundle = Buffer.concat([Buffer.from('\ufeff'), pem, readFileSync(other)]);
+  const client = { 'tls.cert.pem': pem, 'tls.key.pem': new Uint8Array(pem), 'redis.connect.timeout': '60s' };
+  for (const name of ['tls.ca.pem', 'tls.ca.extra']) {
+    const bus = new Bus({ ...secure, ...client, [name]: bundle });
+    t.after(() => bus.close(30_000));
+    await bus.connected(30_000);
+  }
+});
+
+test('a Buffer is refused if it is no PEM, or for another setting', () => {
+  const der = execFileSync('openssl', ['x509', '-in', own, '-outform', 'der']);
+  assert.throws(() => new Bus({ ...secure, 'tls.ca.pem': der }), /tls\.ca\.pem.*PEM/);
+  assert.throws(() => new Bus({ ...secure, 'tls.ca.file': readFileSync(own) }), TypeError);
 });
