@@ -162,3 +162,38 @@ test('the stream does not subscribe for a client that has already left', async (
     server.close();`;
   assert.equal((await run(IMPORT, block('streamNews'), visit)).stderr, '');
 });
+
+test('the pool runs jobs together, and acknowledges only finished ones', async (t) => {
+  const fourJobs = `
+    const bus = new Bus();
+    const running = [];
+    async function convert(job) {
+      await new Promise((resolve) => running.push(resolve) === 4 && closeUnderJobs());
+      if (job.id === 'bad') throw new Error('bad video');
+    }
+    function closeUnderJobs() {
+      bus.close(30000);
+      for (const resume of running) setTimeout(resume, 10);
+    }
+    setImmediate(async () => {
+      await jobs.ready(30000);
+      for (const id of ['a', 'b', 'c', 'bad']) bus.publish('video.uploaded', null, { id });
+    });`;
+  assert.doesNotMatch((await run(IMPORT, fourJobs, block('converters'))).stderr, /manual|TypeError|ignored/);
+
+  const bus = new Bus(redis.settings);
+  t.after(() => bus.close(30_000));
+  await bus.connected(30_000);
+  const left = (await bus.jobs({ group: 'converters' })).jobs.map(({ id }) => id);
+  assert.deepEqual(left, ['bad']);
+});
+
+test('busy keys exclude the calls of one bus', async () => {
+  const rounds = `
+    const bus = new Bus();
+    await bus.connected(30000);
+    const compete = () => runExclusively('report', async () => console.log('won'));
+    for (let round = 0; round < 2; round++) await Promise.all(Array.from({ length: 20 }, compete));
+    await bus.close(30000);`;
+  assert.deepEqual(await run(IMPORT, block('runExclusively'), rounds), { stdout: 'won\nwon\n', stderr: '' });
+});

@@ -81,6 +81,56 @@ asyncio.run(main())
 os._exit(0)
 """
 
+# Closes the bus while four jobs run, of which one then fails.
+FOUR_JOBS = """
+import asyncio, evbus, sys, threading, time
+from concurrent.futures import ThreadPoolExecutor
+bus = evbus.Bus(sys.argv[1], key_prefix=sys.argv[2], redis_ping_timeout="30s", close_timeout="60s")
+with bus.events("video.uploaded", group="converters") as creator:
+    creator.wait(30)
+for id in ("a", "b", "c", "bad"):
+    bus.publish(evbus.Event("video.uploaded", id=id))
+all_running = threading.Barrier(4, threading.Thread(target=bus.close).start)
+
+def convert_during_closing(job):
+    all_running.wait(30)
+    while not bus.handle.closing:
+        time.sleep(0.01)
+    assert job.id != "bad"
+"""
+
+# Clients leave while events are being sent to them. It ends when their subscriptions have ended.
+LEAVING_CLIENTS = """
+import asyncio, gc, os, sys, uvicorn
+
+def subscriptions():
+    return evbus.lib.evbus_stat(bus.handle, b"subscriptions")
+
+async def until(condition):
+    while not condition():
+        await asyncio.sleep(0.01)
+
+async def main():
+    server = uvicorn.Server(uvicorn.Config(app, uds=sys.argv[1], log_level="error"))
+    serving = asyncio.create_task(server.serve())
+    await until(lambda: server.started or serving.done())
+    before = subscriptions()
+    clients = [await asyncio.open_unix_connection(sys.argv[1]) for _ in range(10)]
+    for _, writer in clients:
+        writer.write(b"GET /orders HTTP/1.1\\r\\nHost: shop\\r\\n\\r\\n")
+    await until(lambda: subscriptions() == before + 10)
+
+    gc.disable()
+    for number in range(300):
+        bus.publish("order.paid", number)
+    for reader, writer in clients:
+        await reader.readuntil(b"data: ")
+        writer.close()
+    await until(lambda: subscriptions() == before)
+    os._exit(0)
+asyncio.run(main())
+"""
+
 
 def block(text: str) -> str:
     (found,) = [block for block in BLOCKS if text in block]
@@ -139,6 +189,50 @@ class Readme(WithRedis):
                 subprocess.run([sys.executable, "-c", block("until Redis has")], env=variables, check=True, timeout=60)
                 self.assertEqual((worker.communicate(timeout=60)[0], worker.returncode), (b"billed 7\n", 0))
                 self.assertEqual(bus.jobs("order.paid").result(30)["jobs"], [])
+
+    def test_the_producer_fails_if_redis_refuses_the_job(self) -> None:
+        user = "acl setuser shop on >secret ~* +@all resetchannels &evbus:inbox:*"
+        subprocess.run(["redis-cli", "-s", self.redis.socket, *user.split()], check=True, capture_output=True)
+        login = {"EVBUS_REDIS_URL": self.redis.url, "EVBUS_REDIS_USERNAME": "shop", "EVBUS_REDIS_PASSWORD": "secret"}
+
+        done = run(f"import os\nos.environ.update({login})\n" + block("until Redis has").replace("(10)", "(30)"))
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("EDENIED", done.stderr)
+
+    def test_the_pools_run_jobs_together_and_acknowledge_only_finished_ones(self) -> None:
+        pool = """
+async def convert(job):
+    await asyncio.to_thread(convert_during_closing, job)
+asyncio.run(run_pool())
+"""
+        executor = "convert = convert_during_closing\nfeed_executor()"
+        for name, start in (("run_pool", pool), ("feed_executor", executor)):
+            with self.subTest(name), evbus.Bus(self.redis.url, key_prefix=name) as bus:
+                done = run(FOUR_JOBS + block(f"def {name}") + start, self.redis.url, name, timeout=120)
+                self.assertEqual(done.returncode, 0, done.stderr)
+                self.assertNotIn("several tasks", done.stderr)
+
+                bus.wait(30)
+                self.assertEqual([job["id"] for job in bus.jobs("video.uploaded").result(30)["jobs"]], ["bad"])
+
+    def test_busy_keys_exclude_the_tasks_of_one_bus(self) -> None:
+        setup = f"import asyncio, evbus\nbus = evbus.Bus('{self.redis.url}', redis_ping_timeout='30s')\n"
+        rounds = """
+async def work():
+    print("won")
+async def main():
+    bus.wait(30)
+    for _ in range(2):
+        await asyncio.gather(*(run_exclusively("report", work) for _ in range(20)))
+    await bus.aclose(30)
+asyncio.run(main())
+"""
+        self.assertEqual(self.output(setup + block("busy = set()") + rounds), "won\nwon\n")
+
+    def test_the_middleware_leaves_no_departed_client_subscribed(self) -> None:
+        program = block("bus.lifespan") + block("StreamingResponse") + block("x-request-id")
+        done = run(program + LEAVING_CLIENTS, self.redis.folder.name + "/http", timeout=60)
+        self.assertEqual(done.returncode, 0, done.stderr)
 
     def output(self, program: str) -> str:
         done = run(program, timeout=120)
