@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "fixtures/unit.h"
 #include "harness/must.h"
+#include "harness/until.h"
 #include <evbus_libevent.h>
 #include <event2/event.h>
 #include <poll.h>
@@ -354,6 +355,37 @@ START_TEST(closing_ends_and_reports_what_is_left)
 }
 END_TEST
 
+static bool has_dropped(void *subscription)
+{
+    return evbus_sub_stat(subscription, "dropped") > 0;
+}
+
+/* The end of a second queue's subscription shows that the 500 ms have passed. */
+START_TEST(closing_waits_for_an_expected_consumer)
+{
+    bool is_withdrawn = _i;
+    begin("ack=explicit");
+    evbus_queue *unread = evbus_queue_open(bus, NULL);
+    evbus_sub *abandoned = evbus_queue_subscribe(unread, "t.*", "ack=explicit", 0);
+    ck_assert_int_eq(evbus_queue_expect_consumer(NULL, 1), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_queue_expect_consumer(queue, 1), 0);
+    publish(0, 0);
+
+    ck_assert_int_eq(evbus_close_async(bus, -1, on_closed, NULL), 0);
+    ck_assert(until(has_dropped, abandoned, SOON));
+    if (is_withdrawn)
+        ck_assert_int_eq(evbus_queue_expect_consumer(queue, 0), 0);
+    else
+        must_ack(take(0));
+
+    await_count(&closed, 1);
+    ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), is_withdrawn);
+    evbus_unsubscribe(abandoned);
+    evbus_queue_free(unread);
+    end();
+}
+END_TEST
+
 static void on_trace(int step, evbus_event *event, int result, void *user)
 {
     char *story = user;
@@ -470,6 +502,7 @@ int main(void)
     tcase_add_loop_test(tests, end_is_reported_after_the_last_event_in_flight, 0, 2);
     tcase_add_test(tests, closing_drains_and_lets_any_thread_publish);
     tcase_add_loop_test(tests, closing_ends_and_reports_what_is_left, 0, 3);
+    tcase_add_loop_test(tests, closing_waits_for_an_expected_consumer, 0, 2);
     tcase_add_test(tests, closing_ends_although_another_thread_keeps_publishing);
     tcase_add_test(tests, child_cannot_complete_its_parents_event);
     tcase_add_test(tests, subscriptions_of_both_kinds_share_a_queue);
