@@ -1,15 +1,13 @@
 /* it_gateway_reload.c - reloading a large token file. */
 #include "fixtures/gateway.h"
 
-enum { TOKENS = 100000, TOKEN_LENGTH = 64 };
-
-static const char *write_many_tokens(const char *newest)
+static const char *write_many_tokens(int count, const char *newest)
 {
     const char *path = write_tokens("");
     FILE *file = fopen(path, "we");
     ck_assert_ptr_nonnull(file);
-    for (int i = 0; i < TOKENS; i++)
-        fprintf(file, "%0*d read user.%d\n", TOKEN_LENGTH, i, i);
+    for (int i = 0; i < count; i++)
+        fprintf(file, "%016d read\n", i);
     fprintf(file, "%s admin\n", newest);
     ck_assert_int_eq(fclose(file), 0);
     return path;
@@ -21,7 +19,7 @@ static void reload(int times)
     char token[32];
     for (int i = 0; i < times; i++) {
         snprintf(token, sizeof token, "operator-number-%d", ++number);
-        write_many_tokens(token);
+        write_many_tokens(10000, token);
         program_signal(gateway, SIGHUP);
         ask_until(token, "/stats", "\"clients\"");
     }
@@ -39,17 +37,29 @@ static long resident_bytes(void)
     return pages * sysconf(_SC_PAGESIZE);
 }
 
-/* Comparing each token with all others would take minutes. A file takes about 25 MB in memory, and
- * the allocator may keep the room of one that was freed. */
+/* Comparing each token with all others would take minutes. */
+START_TEST(loads_200000_tokens)
+{
+    start("--tokens", write_many_tokens(200000, "operator-number-0"), NULL);
+    answers(ask("0000000000123456", "/events", NULL), "200", "");
+    ends_well();
+}
+END_TEST
+
+/* Each file takes about 2 MB in memory. */
 START_TEST(reloading_frees_the_old_tokens)
 {
-    start("--tokens", write_many_tokens("operator-number-0"), NULL);
-    reload(1);
-    long before = resident_bytes();
-    reload(5);
-    if (!suite_sanitized())
-        ck_assert_int_lt(resident_bytes() - before, 70 << 20);
+    if (suite_sanitized()) {
+        suite_skip("sanitizers keep freed memory");
+        return;
+    }
+    setenv("MALLOC_MMAP_THRESHOLD_", "131072", 1); /* or glibc keeps the buffer for the file */
+    start("--tokens", write_many_tokens(0, "operator-number-0"), NULL);
 
+    reload(2);
+    long before = resident_bytes();
+    reload(8);
+    ck_assert_int_lt(resident_bytes() - before, 8 << 20);
     answers(ask("operator-number-0", "/stats", NULL), "401", "not known");
     ends_well();
 }
@@ -61,5 +71,6 @@ int main(int argc, char **argv)
         return 0;
     Suite *suite = suite_create("gateway_reload");
     add(suite, NULL, reloading_frees_the_old_tokens);
+    add(suite, NULL, loads_200000_tokens);
     return suite_run(suite, argc, argv);
 }
