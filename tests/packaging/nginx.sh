@@ -131,6 +131,7 @@ check 'example: /bus redirects to /bus/' responds 301 /bus/ "$example_url" -I
 check 'example: WebSocket' receives ws 'HTTP/1.1 101' "$example_url" general_updates -v --http1.1 \
     "$example_url/ws/tasks?access_token=$token" -H "Origin: ${example_url%/bus}" -H 'Connection: Upgrade' \
     -H 'Upgrade: websocket' -H 'Sec-WebSocket-Version: 13' -H 'Sec-WebSocket-Key: MDEyMzQ1Njc4OWFiY2RlZg=='
+check 'example: a plain request to /ws gets its error over HTTP/2' responds 426 'is for WebSocket' "$example_url/ws"
 check 'example: a gateway without tokens is not exposed' refuses_without_tokens
 kill "$tokenless_pid" && wait "$tokenless_pid"
 down=https://bus.example.com:$example_tokenless/bus
