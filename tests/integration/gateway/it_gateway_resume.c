@@ -394,6 +394,39 @@ START_TEST(shared_messages_keep_their_pattern_and_format)
 }
 END_TEST
 
+static long resident_bytes(void)
+{
+    long pages = 0;
+    FILE *file = fopen(numbered("/proc/", gateway->pid, "/statm"), "re");
+    ck_assert_ptr_nonnull(file);
+    ck_assert_int_eq(fscanf(file, "%*d %ld", &pages), 1);
+    fclose(file);
+    return pages * sysconf(_SC_PAGESIZE);
+}
+
+START_TEST(stalled_crowd_shares_a_large_message)
+{
+    enum { CLIENTS = 40, BYTES = 900000 };
+    struct web *streams[CLIENTS];
+    char path[ID_ROOM + 64];
+    start(NULL);
+    snprintf(path, sizeof path, "/events?type=a&lastEventId=%s", current_id());
+    publish("a", 1, 1, BYTES);
+
+    long before = resident_bytes();
+    for (int i = 0; i < CLIENTS; i++) {
+        streams[i] = web_get(port, path, "");
+        web_read(streams[i], "\ndata: ");
+    }
+    if (!suite_sanitized())
+        ck_assert_int_lt(resident_bytes() - before, CLIENTS * BYTES / 2);
+
+    for (int i = 0; i < CLIENTS; i++)
+        web_free(streams[i]);
+    ends_well();
+}
+END_TEST
+
 /* One client leaves while it catches up, and another is still behind when the gateway stops. */
 START_TEST(unread_events_cause_no_warning)
 {
@@ -431,6 +464,7 @@ int main(int argc, char **argv)
     add(suite, NULL, refused_subscriptions_yield_their_turns);
     add(suite, NULL, quiet_subscription_catches_up_without_a_heartbeat);
     add(suite, NULL, shared_messages_keep_their_pattern_and_format);
+    add(suite, NULL, stalled_crowd_shares_a_large_message);
     add(suite, NULL, unread_events_cause_no_warning);
     return suite_run(suite, argc, argv);
 }
