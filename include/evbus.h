@@ -314,7 +314,7 @@ int64_t evbus_sub_stat(const evbus_sub *sub, const char *name);
 int evbus_unsubscribe(evbus_sub *sub);
 
 /* ---- queues: the program takes events when it is ready ---- */
-evbus_queue *evbus_queue_open(evbus *bus, const char *options); /* size= bytes= full= */
+evbus_queue *evbus_queue_open(evbus *bus, const char *options); /* size= bytes= full= discard= */
 /*
  * `tag` is returned with each event.
  * options: scope= echo= limit= from= durable= resumable= group= retries= timeout= key=, and:
