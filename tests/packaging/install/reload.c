@@ -11,6 +11,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 static int (*use)(const char *redis_host);
 static atomic_int used, closed, asked, answered;
@@ -39,6 +40,14 @@ static void *use_and_outlive(void *redis_host)
     return (void *)rc;
 }
 
+/* A resolver thread keeps the plugin loaded before it calls getaddrinfo(). */
+static int await_first_lookup(void)
+{
+    for (time_t end = time(NULL) + 30; !atomic_load(&asked) && time(NULL) < end;)
+        sched_yield();
+    return atomic_load(&asked) > 0;
+}
+
 static int reload(const char *path, char *redis_host)
 {
     pthread_t thread;
@@ -55,13 +64,14 @@ static int reload(const char *path, char *redis_host)
     while (!atomic_load(&used))
         sched_yield();
     dlclose(plugin);
-    int resolving = atomic_load(&asked) > atomic_load(&answered);
     void *still_there = dlopen(path, RTLD_NOW | RTLD_NOLOAD);
+    /* Afterwards, because the previous round's lookup can end and unload the plugin meanwhile. */
+    int resolving = atomic_load(&asked) > atomic_load(&answered);
     if (still_there)
         dlclose(still_there);
     atomic_store(&closed, 1);
     pthread_join(thread, &failed);
-    if (still_there ? !atomic_load(&asked) : resolving) {
+    if (still_there ? !await_first_lookup() : resolving) {
         fprintf(stderr, "%s\n", still_there ? "was not unloaded" : "unloaded under the resolver");
         return 2;
     }
