@@ -9,8 +9,9 @@
 
 enum { FAST_MS = 20000 };
 
+/* With claim.away=run, two members can handle one event if the server stalls. */
 #define MEMBER_SETTINGS                                                                            \
-    "bus.name=member redis.ping.interval=500ms "                                                   \
+    "bus.name=member redis.ping.interval=500ms claim.away=wait "                                   \
     "group.retry.delay=10ms group.retries=2"
 /* For tests that kill a member. After a pause of the host, a live member can be taken for dead. */
 #define QUICK_TAKEOVER "lease.ttl=1s group.reclaim=1s"
