@@ -159,7 +159,8 @@ function toValue(name, value, takesAnyText, warn) {
   if (typeof value === 'string') return text(name, value);
   if (PEM_SETTINGS.has(name) && types.isUint8Array(value)) {
     // Binary data, such as DER, also reaches the library, whose error message names the setting.
-    return Buffer.from(value).toString().replaceAll('\0', ' ');
+    // So does an empty file: '' would unset the setting, and the bus would trust the system's CAs.
+    return Buffer.from(value).toString().replaceAll('\0', ' ') || '\n';
   }
   if (types.isDate(value)) {
     if (Number.isNaN(value.getTime())) throw new RangeError(`${name} must be a valid Date`);

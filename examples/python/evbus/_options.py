@@ -113,7 +113,8 @@ def _is_text_setting(name: str) -> bool:
 def _setting_text(name: str, value: Any) -> str:
     if isinstance(value, (bytes, bytearray, memoryview)) and name.replace("_", ".") in PEM_SETTINGS:
         # Binary data, such as DER, also reaches the library, whose error message names the setting.
-        return bytes(value).replace(b"\0", b" ").decode(errors="replace")
+        # So does an empty file: "" would unset the setting, and the bus would trust the system's CAs.
+        return bytes(value).replace(b"\0", b" ").decode(errors="replace") or "\n"
     return option_text(_converted(name, value, _is_text_setting))
 
 

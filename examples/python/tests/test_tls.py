@@ -49,3 +49,9 @@ class PemBytes(unittest.TestCase):
         der = subprocess.check_output(["openssl", "x509", "-in", own, "-outform", "der"])
         with self.assertRaisesRegex(evbus.Error, "tls.ca.pem.*PEM"):
             evbus.Bus(self.listen(own), tls_ca_pem=der)
+
+    def test_an_empty_file_does_not_select_the_cas_of_the_system(self) -> None:
+        url = self.listen(self.certificate("empty"))
+        for content in (b"", b"\r\n", b"\0", codecs.BOM_UTF8):
+            with self.subTest(content), self.assertRaisesRegex(evbus.Error, "tls.ca.pem.*PEM"):
+                evbus.Bus(url, tls_ca_pem=content).close()
