@@ -82,5 +82,8 @@ test('a Buffer is refused if it is no PEM, or for another setting', () => {
 
 test('an empty file does not select the CAs of the system', () => {
   for (const content of ['\r\n', '\0', '\ufeff', ''])
-    assert.throws(() => new Bus({ ...secure, 'tls.ca.pem': Buffer.from(content) }).close(), /tls\.ca\.pem.*PEM/);
+    assert.throws(
+      () => new Bus({ ...secure, 'tls.ca.pem': Buffer.from(content) }).close(),
+      /tls\.ca\.pem.*PEM/,
+    );
 });
