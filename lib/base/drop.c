@@ -35,7 +35,7 @@ static struct evb_lost_type *entry_for(struct evb_lost_types *all, const char *p
     for (struct evb_lost_type *type = all->type; type < end; type++)
         if (covers(type, pattern, length))
             return type;
-    if (all->count < EVB_LOST_TYPES_MOST) {
+    if (all->count < EVB_LOST_TYPES_MAX) {
         *end = (struct evb_lost_type){.length = length, .first_ms = INT64_MAX, .local = true};
         memcpy(end->pattern, pattern, length);
         all->count++;

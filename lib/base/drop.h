@@ -81,7 +81,7 @@ struct evb_drop_rule {
 
 extern const struct evb_drop_rule evb_drop_rules[EVB_DROP_CAUSE_COUNT];
 
-enum { EVB_LOST_TYPES_MOST = 16, EVB_LOST_TYPE_TEXT = 256 };
+enum { EVB_LOST_TYPES_MAX = 16, EVB_LOST_TYPE_TEXT = 256 };
 
 struct evb_lost_type {                /* outgoing events of one type */
     char pattern[EVB_LOST_TYPE_TEXT]; /* the type, or the words that several share and ">" */
@@ -93,7 +93,7 @@ struct evb_lost_type {                /* outgoing events of one type */
 
 struct evb_lost_types { /* zeroed is empty; its owner provides the locking */
     int count;
-    struct evb_lost_type type[EVB_LOST_TYPES_MOST];
+    struct evb_lost_type type[EVB_LOST_TYPES_MAX];
 };
 
 /* Adds events of a type or pattern. If there is no room for it, the closest one is widened. */

@@ -151,8 +151,8 @@ static ssize_t random_part(void *out, size_t length)
 #if EVB_LINUX
     return getrandom(out, length, 0);
 #else
-    enum { ENTROPY_MOST = 256 }; /* per call */
-    length = length < ENTROPY_MOST ? length : ENTROPY_MOST;
+    enum { ENTROPY_MAX = 256 }; /* per call */
+    length = length < ENTROPY_MAX ? length : ENTROPY_MAX;
     return getentropy(out, length) == 0 ? (ssize_t)length : -1;
 #endif
 }

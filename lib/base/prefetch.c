@@ -3,8 +3,8 @@
 #include "base/minmax.h"
 
 enum {
-    PERIOD_LEAST_US = 10000,     /* a shorter period would measure single bursts */
-    ROUND_TRIP_MOST_US = 250000, /* so that a window holds at most a second of work */
+    PERIOD_MIN_US = 10000,      /* a shorter period would measure single bursts */
+    ROUND_TRIP_MAX_US = 250000, /* so that a window holds at most a second of work */
     HOLD_US = EVB_PREFETCH_HOLD_MS * 1000,
     CEILING_US = 60000000
 };
@@ -39,10 +39,10 @@ static int64_t upper_limit(const struct evb_prefetch *window, int64_t now_us)
  * period shows that it is too large. */
 int64_t evb_prefetch_update(struct evb_prefetch *window, int64_t now_us, int64_t round_trip_us)
 {
-    int64_t trip_us = evb_min(round_trip_us, ROUND_TRIP_MOST_US), size = window->size;
+    int64_t trip_us = evb_min(round_trip_us, ROUND_TRIP_MAX_US), size = window->size;
     int64_t horizon_us = EVB_PREFETCH_TRIPS * trip_us, elapsed_us = now_us - window->since_us;
     int64_t most = upper_limit(window, now_us);
-    if (elapsed_us >= evb_max(trip_us, PERIOD_LEAST_US)) {
+    if (elapsed_us >= evb_max(trip_us, PERIOD_MIN_US)) {
         int64_t needed = evb_min(window->finished * horizon_us / elapsed_us, most);
         if (needed > size || elapsed_us >= horizon_us) {
             size = needed;

@@ -8,7 +8,7 @@
  * handlers that take turns are sampled equally. */
 enum { FIRST_EVENTS = 1024, SAMPLE_EVERY = 61, UNCAUSED_EVERY = 23 };
 enum { RECENT_EVENTS = 20000 }; /* above this, all counts are halved */
-enum { SAMPLES_LEAST = 16 };    /* fewer can all fall on the first outputs of a bulk publisher */
+enum { SAMPLES_MIN = 16 };      /* fewer can all fall on the first outputs of a bulk publisher */
 enum { NAMES_TEXT = 160 };
 
 static int64_t count_published(const struct evbus *bus)
@@ -62,7 +62,7 @@ EVB_NOINLINE void evb_cycle_note(struct evbus *bus, struct evb_thread *thread,
     forget_old(&bus->cycles, published);
     struct evb_cycle_edge *edge = edge_of(&bus->cycles, handled.type, event);
     edge->events += calls <= FIRST_EVENTS ? 1 : SAMPLE_EVERY;
-    edge->samples += edge->samples < SAMPLES_LEAST;
+    edge->samples += edge->samples < SAMPLES_MIN;
     edge->is_own |= handled.node == evb_node_key(bus->node);
     pthread_mutex_unlock(&bus->queues_lock);
 }
@@ -119,7 +119,7 @@ static bool find(struct evbus *bus, char names[NAMES_TEXT])
     pthread_mutex_lock(&bus->queues_lock);
     int64_t recent = forget_old(&bus->cycles, published);
     for (int i = 0; !found && i < EVB_CYCLE_EDGES; i++)
-        found = bus->cycles.edge[i].samples == SAMPLES_LEAST &&
+        found = bus->cycles.edge[i].samples == SAMPLES_MIN &&
                 3 * trace(&bus->cycles, i, names, NAMES_TEXT) > 2 * recent && names[0];
     pthread_mutex_unlock(&bus->queues_lock);
     return found;

@@ -10,7 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { STALLED_MS = 5000, SAMPLE_MS = 1000, SAMPLE_COST_RATIO = 200, SAMPLE_MOST_MS = 10000 };
+enum { STALLED_MS = 5000, SAMPLE_MS = 1000, SAMPLE_COST_RATIO = 200, SAMPLE_MAX_MS = 10000 };
 
 static bool is_channel_refused(const evbus_sub *sub)
 {
@@ -160,7 +160,7 @@ void evb_bus_watch(struct evbus *bus)
         update_states(bus, reason);
     evb_spool_report(bus->spool);
     int64_t ms = SAMPLE_MS + (evb_clock_mono_ms() - began_ms) * SAMPLE_COST_RATIO;
-    bus->watch_at_ms = began_ms + (ms < SAMPLE_MOST_MS ? ms : SAMPLE_MOST_MS);
+    bus->watch_at_ms = began_ms + (ms < SAMPLE_MAX_MS ? ms : SAMPLE_MAX_MS);
 }
 
 int evb_bus_refusal(const struct evbus *bus, char why[EVB_FAULT_TEXT])

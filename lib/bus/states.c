@@ -10,7 +10,7 @@
 enum {
     RECENT_MS = 5 * 60000, /* the range of the rules in examples/deploy/alerts.yaml */
     PERIOD_MS = 60000,
-    FAILURES_LEAST = 5,
+    FAILURES_MIN = 5,
     LAGGING_MS = 1000,
     LAGGING_EVENTS = 1000
 };
@@ -45,7 +45,7 @@ static unsigned sample_counters(evbus_sub *sub, struct evb_sub_samples *samples,
     }
     bool is_current = sample_recent(&samples->failures, now.failed, now_ms) ||
                       (sub->extra->retrier && evb_retrier_has_failing(sub->extra->retrier));
-    bool is_failing = is_current && (evb_sub_consecutive_failures(sub) >= FAILURES_LEAST ||
+    bool is_failing = is_current && (evb_sub_consecutive_failures(sub) >= FAILURES_MIN ||
                                      evb_totals_are_failing(since(now, samples->before[0])));
     bool has_loss = sample_recent(&samples->losses, atomic_load(&sub->dropped), now_ms);
     return (is_failing ? EVB_STATE_FAILING : 0) | (has_loss ? EVB_STATE_LOSS : 0);
@@ -203,7 +203,7 @@ int64_t evb_bus_lost_events(const evbus *bus)
 
 bool evb_totals_are_failing(struct evb_totals totals)
 {
-    return totals.failed >= FAILURES_LEAST && totals.failed > totals.handled;
+    return totals.failed >= FAILURES_MIN && totals.failed > totals.handled;
 }
 
 unsigned evb_states_with_lag(unsigned states, int64_t backlog, int64_t lag_ms)

@@ -9,11 +9,11 @@
 enum {
     TIME = 24,   /* characters of a timestamp */
     MINUTE = 17, /* its characters up to the colon after the minute */
-    ID_MOST = 6 * EVB_TEXT_MAX,
-    COMMON_MOST = 4096 /* limit of the shared part, which each split event repeats */
+    ID_MAX = 6 * EVB_TEXT_MAX,
+    COMMON_MAX = 4096 /* limit of the shared part, which each split event repeats */
 };
 
-#define SEQ_MOST UINT64_C(9999999999999999) /* EVB_SEQ_WIDTH digits */
+#define SEQ_MAX UINT64_C(9999999999999999) /* EVB_SEQ_WIDTH digits */
 
 static const char list[] = "\"eventId\":[";
 static const char correlation[] = "\"correlationId\":";
@@ -192,7 +192,7 @@ static const char *read_row(const char *text, const char *p, const char *end,
     const char *id_end = plain(lead(p, end, "\""), end);
     const char *ms_end = number(lead(id_end, end, ","), end, &ms);
     const char *own = lead(number(lead(ms_end, end, ","), end, &length), end, ",");
-    if (!own || id_end - p > ID_MOST || ms >= 60000 || length < 2 || (size_t)(end - own) < length ||
+    if (!own || id_end - p > ID_MAX || ms >= 60000 || length < 2 || (size_t)(end - own) < length ||
         *own != '{' || own[length - 1] != '}')
         return NULL;
     *row = (struct evb_bundle_row){.id = (uint32_t)(p - text),
@@ -236,14 +236,14 @@ int evb_bundle_read(struct evb_bundle *bundle, const char *text, size_t length)
     memset(bundle, 0, offsetof(struct evb_bundle, row));
     bundle->text = text;
     bundle->body = body;
-    for (p = text + body + sizeof list - 1; p && !bundle->common && bundle->left < EVB_BUNDLE_MOST;
+    for (p = text + body + sizeof list - 1; p && !bundle->common && bundle->left < EVB_BUNDLE_MAX;
          p = lead(p, end, ",")) {
         p = read_row(text, p, end, &bundle->row[bundle->left]);
         bundle->common = lead(p, end, "]");
         bundle->left++;
     }
     bundle->shared = skip_common(bundle->common, end, &bundle->time);
-    if (!bundle->shared || bundle->shared - bundle->common > COMMON_MOST ||
+    if (!bundle->shared || bundle->shared - bundle->common > COMMON_MAX ||
         !read_seq(text + body - 1 - EVB_SEQ_WIDTH, &bundle->seq))
         return -1;
     if (!evb_codec_position(text, length, &bundle->position))
@@ -329,7 +329,7 @@ static bool has_plain_head(const struct evb_bundle *bundle)
     return evb_is_node(node) &&
            (lead(p, slot, "\",\"local\":true,\"seq\":") == slot ||
             lead(p, slot, "\",\"local\":false,\"seq\":") == slot) &&
-           *slot != '0' && slot[EVB_SEQ_WIDTH] == ',' && bundle->seq + bundle->left - 1 <= SEQ_MOST;
+           *slot != '0' && slot[EVB_SEQ_WIDTH] == ',' && bundle->seq + bundle->left - 1 <= SEQ_MAX;
 }
 
 static uint32_t add_common(struct evb_bundle_common *common, uint32_t *length, struct evb_text text)

@@ -44,7 +44,7 @@ void evb_bundle_add(struct evb_buf *out, const struct evb_bundled *member);
 void evb_bundle_add_plain(struct evb_buf *out, const evbus_event *event, uint32_t ms);
 void evb_bundle_end(struct evb_buf *out, const struct evb_bundled *first);
 
-#define EVB_BUNDLE_MOST 256 /* events that a reader accepts; writers put in at most 64 */
+#define EVB_BUNDLE_MAX 256 /* events that a reader accepts; writers put in at most 64 */
 
 struct evb_bundle_row { /* one event of the list, as offsets into the text */
     uint32_t id, own;   /* with quotes; with braces */
@@ -59,7 +59,7 @@ struct evb_bundle {   /* a bundle that is being read */
     uint64_t seq;                       /* of the next event */
     struct evb_position position;       /* of the next event; none: it has none */
     uint32_t next, left;                /* of the rows */
-    struct evb_bundle_row row[EVB_BUNDLE_MOST];
+    struct evb_bundle_row row[EVB_BUNDLE_MAX];
 };
 
 /* Returns 1 for a bundle, 0 for any other message, and -1 for a malformed bundle. */

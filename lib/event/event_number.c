@@ -9,10 +9,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { LENGTH_MOST = 1100, EXPONENT_MOST = 100000 }; /* any double can be written in full */
+enum { LENGTH_MAX = 1100, EXPONENT_MAX = 100000 }; /* any double can be written in full */
 
-struct decimal {                  /* digits times ten to the power of exponent */
-    char digits[LENGTH_MOST + 1]; /* with the sign */
+struct decimal {                 /* digits times ten to the power of exponent */
+    char digits[LENGTH_MAX + 1]; /* with the sign */
     long exponent;
 };
 
@@ -42,7 +42,7 @@ static int find(const evbus_event *event, const char *path, struct evb_text *num
     *number = (struct evb_text){value + quote, (uint32_t)(length - 2 * quote)};
     if (!is_number(*number))
         return evb_fail(EVBUS_EPARSE, "the field %.200s is not a number", path);
-    if (number->length > LENGTH_MOST)
+    if (number->length > LENGTH_MAX)
         return evb_fail(EVBUS_ETOOBIG, "the field %.200s has too many digits", path);
     return 0;
 }
@@ -54,8 +54,8 @@ static void split(struct evb_text number, struct decimal *out)
     out->digits[number.length] = '\0';
     char *end = out->digits + strcspn(out->digits, "eE"), *point = strchr(out->digits, '.');
     long exponent = *end ? strtol(end + 1, NULL, 10) : 0;
-    if (exponent < -EXPONENT_MOST || exponent > EXPONENT_MOST)
-        exponent = exponent < 0 ? -EXPONENT_MOST : EXPONENT_MOST;
+    if (exponent < -EXPONENT_MAX || exponent > EXPONENT_MAX)
+        exponent = exponent < 0 ? -EXPONENT_MAX : EXPONENT_MAX;
     out->exponent = exponent - (point ? end - point - 1 : 0);
     *end = '\0';
     if (point)
@@ -106,7 +106,7 @@ int evbus_event_field_int(const evbus_event *event, const char *path, int64_t *v
 int evbus_event_field_double(const evbus_event *event, const char *path, double *value)
 {
     struct decimal number = {.exponent = 0};
-    char text[LENGTH_MOST + 32];
+    char text[LENGTH_MAX + 32];
     int rc = read_field(event, path, value, &number);
     if (rc != 0)
         return rc;

@@ -14,14 +14,14 @@
 #include <string.h>
 
 enum {
-    AT_ONCE = 128,   /* maximum number of events per call of publish_due.lua */
-    LEASE_MS = 5000, /* how long a bus of version 0.1.0 holds events that it has taken */
-    BEHIND_MS = 20,  /* max. backoff after 2 lost races in a row; doubles with each further one */
-    MOST_BEHIND = 7, /* limit on `behind`, and thus on the backoff */
-    DEPUTY = 3,      /* the same for the deputy, the standby bus that publish_due.lua chooses */
-    BEATS = 12,      /* heartbeats between polls for unannounced events */
-    STEP_MS = 100,   /* a smaller change of the server's clock may be network latency */
-    UNDECLARED_MOST = 8 /* calls in a row with undeclared group keys before a pause */
+    AT_ONCE = 128,     /* maximum number of events per call of publish_due.lua */
+    LEASE_MS = 5000,   /* how long a bus of version 0.1.0 holds events that it has taken */
+    BEHIND_MS = 20,    /* max. backoff after 2 lost races in a row; doubles with each further one */
+    MOST_BEHIND = 7,   /* limit on `behind`, and thus on the backoff */
+    DEPUTY = 3,        /* the same for the deputy, the standby bus that publish_due.lua chooses */
+    BEATS = 12,        /* heartbeats between polls for unannounced events */
+    STEP_MS = 100,     /* a smaller change of the server's clock may be network latency */
+    UNDECLARED_MAX = 8 /* calls in a row with undeclared group keys before a pause */
 };
 
 /* The items of publish_due.lua's reply. */
@@ -245,7 +245,7 @@ static void on_due(const struct evb_reply *reply, void *user)
     if (evb_grouped_learn(evb_redis_groups(&later->part->redis), reply->item[REPLY_GROUPS])) {
         size_t count = reply->count - REPLY_CHANNELS; /* further events may have other groups */
         later->most = count > 0 && count < AT_ONCE ? count : AT_ONCE;
-        wait_for(later, ++later->undeclared > UNDECLARED_MOST ? EVB_RETRY_SLOW_MS : 0);
+        wait_for(later, ++later->undeclared > UNDECLARED_MAX ? EVB_RETRY_SLOW_MS : 0);
         return;
     }
     later->undeclared = 0;

@@ -6,7 +6,7 @@
 
 /* Each call that fits reduces `call_share` by one part in this many. */
 enum { DECAY_AFTER_OVERFLOW = 8, DECAY_AFTER_REFUSAL = 24 };
-enum { LIMIT_MOST = 4096 }; /* concurrent calls; a limit that reaches this ends */
+enum { LIMIT_MAX = 4096 }; /* concurrent calls; a limit that reaches this ends */
 
 /* Beyond half of the outbox, a subscription may hold as much as is left of the third quarter. It
  * may be the one that drains a full Redis, with its follow-ups behind refused ones. */
@@ -43,7 +43,7 @@ void evb_flow_resume(struct evb_flow *flow)
 
 static int64_t turn_length_ms(int64_t work_ms)
 {
-    return evb_min(EVB_FLOW_PATIENCE_MS + 2 * work_ms, EVB_FLOW_TURN_MOST_MS);
+    return evb_min(EVB_FLOW_PATIENCE_MS + 2 * work_ms, EVB_FLOW_TURN_MAX_MS);
 }
 
 int64_t evb_flow_turn_length_ms(const struct evb_flow *flow)
@@ -153,7 +153,7 @@ static void decay_share(struct evb_flow *flow, int64_t output)
     } else {
         share -= share / DECAY_AFTER_REFUSAL;
     }
-    if (share > EVB_WHOLE_OUTBOX / LIMIT_MOST)
+    if (share > EVB_WHOLE_OUTBOX / LIMIT_MAX)
         atomic_store(&flow->call_share, share);
     else
         evb_flow_clear_limit(flow);

@@ -19,8 +19,8 @@
 
 #define EVB_WHOLE_OUTBOX (INT64_C(1) << 44)
 
-enum { EVB_FLOW_PATIENCE_MS = 250 };    /* with a silent call, or an obstacle that does not drain */
-enum { EVB_FLOW_TURN_MOST_MS = 30000 }; /* for which a silent call can hold up others */
+enum { EVB_FLOW_PATIENCE_MS = 250 };   /* with a silent call, or an obstacle that does not drain */
+enum { EVB_FLOW_TURN_MAX_MS = 30000 }; /* for which a silent call can hold up others */
 enum { EVB_NEVER_YIELD = -1 };
 
 enum evb_flow_loss {
@@ -64,7 +64,7 @@ struct evb_returning {
     uint8_t shortages;
     bool is_oversized;
 };
-_Static_assert(EVB_FLOW_TURN_MOST_MS <= UINT16_MAX, "alone_ms holds the longest turn");
+_Static_assert(EVB_FLOW_TURN_MAX_MS <= UINT16_MAX, "alone_ms holds the longest turn");
 
 enum evb_limit_cause {
     EVB_LIMIT_REFUSAL, /* a run has failed before its whole output was known */
@@ -155,7 +155,7 @@ static inline bool evb_flow_is_blocked(const struct evb_flow *flow)
 /* If the subscription is blocked, makes it check again soon. */
 void evb_flow_resume(struct evb_flow *flow);
 /* During a turn, running calls count towards the limit. It is long enough for a repeated run to
- * reach its publish calls, up to EVB_FLOW_TURN_MOST_MS. */
+ * reach its publish calls, up to EVB_FLOW_TURN_MAX_MS. */
 int64_t evb_flow_turn_length_ms(const struct evb_flow *flow);
 /* `work_ms`: how long the call is known to take, or 0. */
 void evb_flow_begin_turn(struct evb_flow *flow, int64_t work_ms);

@@ -5,7 +5,7 @@
 #include "base/minmax.h"
 #include "local/shortage.h"
 
-enum { CHECK_MOST_MS = 50 };
+enum { CHECK_MAX_MS = 50 };
 
 /* Nothing announces an empty backlog, so a pause is checked, less often the longer it lasts. */
 static bool stays_paused(struct evb_flow *flow)
@@ -15,7 +15,7 @@ static bool stays_paused(struct evb_flow *flow)
     /* Inputs that only waited for a turn have not blocked it, but need the checks too. */
     atomic_compare_exchange_strong(&flow->resume_below, &(int64_t){0}, 1);
     int64_t wait_ms = (evb_clock_mono_ms() - flow->pause.began_ms) / 8 + 1;
-    evb_timer_within(&flow->all->timer, evb_min(wait_ms, CHECK_MOST_MS));
+    evb_timer_within(&flow->all->timer, evb_min(wait_ms, CHECK_MAX_MS));
     return true;
 }
 
@@ -25,7 +25,7 @@ static void resume_job(struct evb_job *job)
     evbus_sub *sub = flow->sub;
     atomic_store(&flow->posted, false);
     if (evb_shortage_check_turn(flow))
-        evb_timer_within(&flow->all->timer, CHECK_MOST_MS);
+        evb_timer_within(&flow->all->timer, CHECK_MAX_MS);
     if (stays_paused(flow)) {
         evb_sub_unref(sub);
         return;

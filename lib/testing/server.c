@@ -16,11 +16,11 @@
 #include <unistd.h>
 
 enum {
-    CONNS = 512,           /* further connections are closed immediately */
-    WORDS = 8000,          /* arguments per request; Lua's limit */
-    WORD_MOST = 512 << 20, /* bytes per argument; more is a protocol error */
-    CHUNK = 65536,         /* minimum free buffer space for a read */
-    MAX_UNREAD = 32 << 20  /* bytes for a subscriber, as Redis's client-output-buffer-limit */
+    CONNS = 512,          /* further connections are closed immediately */
+    WORDS = 8000,         /* arguments per request; Lua's limit */
+    WORD_MAX = 512 << 20, /* bytes per argument; more is a protocol error */
+    CHUNK = 65536,        /* minimum free buffer space for a read */
+    MAX_UNREAD = 32 << 20 /* bytes for a subscriber, as Redis's client-output-buffer-limit */
 };
 
 struct late { /* a delayed reply or message */
@@ -229,7 +229,7 @@ static enum found take_number(const char **at, const char *end, char mark, size_
     const char *digits = *at + 1, *p = digits;
     if (*at == end)
         return INCOMPLETE;
-    for (*number = 0; p < end && *p >= '0' && *p <= '9' && *number < WORD_MOST; p++)
+    for (*number = 0; p < end && *p >= '0' && *p <= '9' && *number < WORD_MAX; p++)
         *number = 10 * *number + (size_t)(*p - '0');
     if (**at != mark || (p < end && (p == digits || *p != '\r')))
         return NONE;

@@ -18,7 +18,7 @@
 static struct {
     bool clustered;
     char folder[64];
-    int count, pid[MASTERS_MOST], port[MASTERS_MOST], gossip_port[MASTERS_MOST];
+    int count, pid[MASTERS_MAX], port[MASTERS_MAX], gossip_port[MASTERS_MAX];
 } masters;
 
 void masters_turn_to(int master)
@@ -110,8 +110,8 @@ static void join_all(void)
 
 void masters_start(int count, bool clustered)
 {
-    if (count < 1 || count > MASTERS_MOST)
-        probe_fail("1 to %d masters", MASTERS_MOST);
+    if (count < 1 || count > MASTERS_MAX)
+        probe_fail("1 to %d masters", MASTERS_MAX);
     masters.count = count;
     masters.clustered = clustered;
     snprintf(masters.folder, sizeof masters.folder, "%s/evbus-bench-XXXXXX", P_tmpdir);

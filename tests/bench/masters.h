@@ -3,7 +3,7 @@
 #define BENCH_MASTERS_H
 #include <stdbool.h>
 
-#define MASTERS_MOST 6
+#define MASTERS_MAX 6
 
 void masters_start(int count, bool clustered); /* then each has an equal share of the slots */
 void masters_turn_to(int master); /* from here on, the functions of resp.h mean this one */

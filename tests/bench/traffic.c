@@ -18,7 +18,7 @@
 #define PATIENCE_MS  20000 /* for events that were published and have not arrived */
 #define TICK_NS      1000000
 #define STRIDE       64 /* events between looks at the clock and the window */
-#define MEMBER_MOST  36
+#define MEMBER_MAX   36
 #define NUMBER_AT    6 /* after {"n":" */
 #define NUMBER_WIDTH 10
 #define NUMBER_END   (NUMBER_AT + NUMBER_WIDTH)
@@ -122,7 +122,7 @@ static void fill_text(char *text, int length, unsigned *state)
         text[i] = letters[next_random(state, sizeof letters - 1)];
 }
 
-/* Writes one member of an object, of fewer than MEMBER_MOST bytes. */
+/* Writes one member of an object, of fewer than MEMBER_MAX bytes. */
 static int write_member(char *out, int index, unsigned *state)
 {
     char text[20] = "";
@@ -145,7 +145,7 @@ char *traffic_data(int size, int variant)
     char *data = allocate((size_t)size + 1, 1);
     unsigned state = (unsigned)variant * 2654435761u;
     int at = sprintf(data, "{\"n\":\"%0*d\",", NUMBER_WIDTH, 0);
-    for (int index = 0; at + MEMBER_MOST + (int)sizeof "\"note\":\"\"}" <= size; index++)
+    for (int index = 0; at + MEMBER_MAX + (int)sizeof "\"note\":\"\"}" <= size; index++)
         at += write_member(data + at, index, &state);
     at += sprintf(data + at, "\"note\":\"");
     fill_text(data + at, size - 2 - at, &state);

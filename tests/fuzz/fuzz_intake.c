@@ -6,7 +6,7 @@
 #include "redis/conn/intake.h"
 #include <hiredis/hiredis.h>
 
-enum { LONGEST = 40, FRAME_MOST = 4096 };
+enum { LONGEST = 40, FRAME_MAX = 4096 };
 
 static void compare(const struct evb_reply *got, const redisReply *wanted)
 {
@@ -42,7 +42,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (size < 3)
         return 0;
     redisReader *reader = evb_gate_reader_new(&gate), *reference = redisReaderCreate();
-    evb_gate_init(&gate, FRAME_MOST);
+    evb_gate_init(&gate, FRAME_MAX);
     gate.longest = LONGEST;
     gate.pushes = data[0] % 2;
     redisReaderFeed(reference, (const char *)data + 2, size - 2);

@@ -79,7 +79,7 @@ static void start(struct cluster *cluster, int masters, bool replicas, const str
                   const char *ca_file)
 {
     char lines[200], id[41];
-    int bus[CLUSTER_NODES_MOST];
+    int bus[CLUSTER_NODES_MAX];
     *cluster = (struct cluster){.masters = masters, .nodes = replicas ? 2 * masters : masters};
     for (int i = 0; i < cluster->nodes; i++) {
         bus[i] = server_free_port();

@@ -8,14 +8,14 @@
 #include "harness/server.h"
 
 enum {
-    CLUSTER_MASTERS_MOST = 6,
-    CLUSTER_NODES_MOST = 2 * CLUSTER_MASTERS_MOST,
+    CLUSTER_MASTERS_MAX = 6,
+    CLUSTER_NODES_MAX = 2 * CLUSTER_MASTERS_MAX,
     CLUSTER_SLOTS = 16384
 };
 
 struct cluster {
     int masters, nodes; /* the replica of master i is node masters + i */
-    struct server *node[CLUSTER_NODES_MOST];
+    struct server *node[CLUSTER_NODES_MAX];
     char url[40]; /* of one of them */
     bool detects_failures;
 };

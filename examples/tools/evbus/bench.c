@@ -10,7 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { FLAG_EVENTS = CLI_OWN, FLAG_SIZE, FLAG_RATE, DATA_MOST = 1 << 20, EVENTS_MOST = 10000000 };
+enum { FLAG_EVENTS = CLI_OWN, FLAG_SIZE, FLAG_RATE, DATA_MAX = 1 << 20, EVENTS_MAX = 10000000 };
 /* Events in flight wait in Redis's buffers. The history is larger, so that it can recover them. */
 enum { AHEAD_EVENTS = 4000, AHEAD_BYTES = 3 << 20, ENVELOPE_BYTES = 300 };
 #define HISTORY_BYTES "4MiB"
@@ -43,7 +43,7 @@ static int take(void *state, int letter, char *value)
     if (letter == 'W')
         return cli_duration(value, 1, INT32_MAX, &bench->wait_ms);
     int64_t number = cli_number(value);
-    int64_t most = letter == FLAG_SIZE ? DATA_MOST : EVENTS_MOST;
+    int64_t most = letter == FLAG_SIZE ? DATA_MAX : EVENTS_MAX;
     if (number < 1 || number > most) {
         cli_error("\"%s\" is not a number from 1 to %lld", value, (long long)most);
         return -1;

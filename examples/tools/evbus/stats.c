@@ -15,7 +15,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-enum { FLAG_PROMETHEUS = CLI_OWN, FLAG_WATCH, ANSWER_MOST = 16 << 20, ANSWER_MS = 3000 };
+enum { FLAG_PROMETHEUS = CLI_OWN, FLAG_WATCH, ANSWER_MAX = 16 << 20, ANSWER_MS = 3000 };
 
 static const struct cli_flag flags[] = {
     {FLAG_WATCH, "watch", NULL, "refresh every second and show rates", NULL},
@@ -103,7 +103,7 @@ static char *read_all(int fd)
     ssize_t n = 1;
     while (text && n > 0) {
         if (length == room) {
-            char *more = room < ANSWER_MOST ? realloc(text, 2 * room + 1) : NULL;
+            char *more = room < ANSWER_MAX ? realloc(text, 2 * room + 1) : NULL;
             if (!more)
                 break;
             text = more;

@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <string.h>
 
-enum { COLUMNS_MOST = 16 };
+enum { COLUMNS_MAX = 16 };
 
 json_t *table_add_row(json_t *table)
 {
@@ -33,7 +33,7 @@ json_t *table_new(const char *titles)
 
 void table_print(json_t *table, const char *indent, const char *align)
 {
-    int width[COLUMNS_MOST] = {0};
+    int width[COLUMNS_MAX] = {0};
     size_t i, k;
     json_t *row, *cell;
     json_array_foreach(table, i, row)

@@ -7,7 +7,7 @@
 #include <string.h>
 
 enum { CALLS_MOST = 10000 };
-enum { PENDING_MOST = 256 }; /* commands of one call; events wait behind them */
+enum { PENDING_MAX = 256 }; /* commands of one call; events wait behind them */
 
 struct admins {       /* of a bus */
     atomic_int count; /* calls that are not freed */
@@ -105,7 +105,7 @@ void evb_admin_go(struct evb_admin *call)
     if (evb_own_writes_wait(&call->writes))
         return;
     while (!call->pending ||
-           (call->pending < PENDING_MOST && call->has_more && call->has_more(call))) {
+           (call->pending < PENDING_MAX && call->has_more && call->has_more(call))) {
         if (!call->ask(call)) {
             evb_admin_end(call, evb_fail_memory());
             return;

@@ -62,7 +62,7 @@ static const struct kind leader = {"leader", "leader", "the leader cannot be del
 struct deletion {
     struct evb_admin base;
     const struct kind *kind;
-    char name[EVB_HOLDER_NAME_MOST + 1];
+    char name[EVB_HOLDER_NAME_MAX + 1];
     bool checked, deleted;
     int unanswered; /* deletions whose reply has not come */
 };
@@ -116,9 +116,9 @@ static struct evb_admin *deletion_new(evbus *bus, const char *function, const st
     struct deletion *call = evb_admin_new(bus, sizeof *call, ask, take);
     if (!call)
         return NULL;
-    if (!name || !*name || strlen(name) > EVB_HOLDER_NAME_MOST) {
+    if (!name || !*name || strlen(name) > EVB_HOLDER_NAME_MAX) {
         evb_fail(EVBUS_EINVAL, "%s: the name of a %s has 1 to %d bytes", function, kind->noun,
-                 EVB_HOLDER_NAME_MOST);
+                 EVB_HOLDER_NAME_MAX);
         return evb_admin_reject(&call->base);
     }
     snprintf(call->name, sizeof call->name, "%s", name);

@@ -6,7 +6,7 @@
 #define EVB_ADMIN_HOLDER_H
 #include "features/admin/admin.h"
 
-enum { EVB_HOLDER_NAME_MOST = 200 };
+enum { EVB_HOLDER_NAME_MAX = 200 };
 
 struct evb_holder { /* borrowed from the reply */
     int64_t now_ms; /* Unix time of the server */

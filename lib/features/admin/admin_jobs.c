@@ -25,8 +25,8 @@ enum {
     LIMIT_MAX = 1000,
     PAGE_MS = 250,        /* a page ends with the first reply after this time */
     PAGE_BYTES = 1 << 20, /* or after this size */
-    CALL_MOST = 256,      /* jobs that one script call returns */
-    COUNTED_MOST = 256,   /* groups that one script call counts */
+    CALL_MAX = 256,       /* jobs that one script call returns */
+    COUNTED_MAX = 256,    /* groups that one script call counts */
     PLACE_ROOM = 48
 };
 
@@ -233,7 +233,7 @@ static bool ask_sizes(struct jobs *all)
               evb_redis_key(redis, EVB_KEY_LATER));
     EVB_WORDS(&args.values, all->index == 0 && selects(all, LETTERS) ? "stream" : "",
               all->index == 0 && selects(all, SCHEDULED) ? "set" : "");
-    for (size_t i = all->index; i < all->groups.count && i < all->index + COUNTED_MOST; i++) {
+    for (size_t i = all->index; i < all->groups.count && i < all->index + COUNTED_MAX; i++) {
         add_key(all, &args, group_at(all, i), "group");
         add_key(all, &args, group_at(all, i), "line");
         EVB_WORDS(&args.values, "stream", group_at(all, i)->is_pattern ? "set" : "");
@@ -246,7 +246,7 @@ static int take_sizes(struct jobs *all, const struct evb_reply *reply)
     if (reply->integer < 0 || reply->integer > INT64_MAX / 2 - all->total)
         return evb_admin_malformed("jobs");
     all->total += reply->integer;
-    all->index += COUNTED_MOST;
+    all->index += COUNTED_MAX;
     if (all->index < all->groups.count)
         return 0;
     if (all->base.part < all->last)
@@ -268,7 +268,7 @@ static void add_row(struct jobs *all, const struct evb_job_row *row)
 
 static int64_t room_of(const struct jobs *all)
 {
-    return evb_min(all->query.limit - all->count, CALL_MOST);
+    return evb_min(all->query.limit - all->count, CALL_MAX);
 }
 
 /* The length at which Redis truncates envelopes. */
@@ -324,7 +324,7 @@ static bool ask_scheduled(struct jobs *all)
     bool is_filtered = all->query.pattern || is_search(all);
     return evb_stream_waiting(evb_redis_stream(&part->redis), evb_redis_commands(&part->redis),
                               all->place[0] ? all->place : "-", "+",
-                              is_filtered ? CALL_MOST : room_of(all), &filter, evb_admin_reply,
+                              is_filtered ? CALL_MAX : room_of(all), &filter, evb_admin_reply,
                               &all->base);
 }
 

@@ -15,7 +15,7 @@ struct skip {
     struct evb_admin base;
     struct evb_timer timer;
     int64_t deadline_ms;
-    char name[EVB_HOLDER_NAME_MOST + 1], id[EVB_TEXT_MAX + 1];
+    char name[EVB_HOLDER_NAME_MAX + 1], id[EVB_TEXT_MAX + 1];
     bool asks_leader;
     bool exists, is_held; /* true of any key so far */
 };
@@ -112,7 +112,7 @@ static struct evb_admin *skip_new(evbus *bus, const char *name, const char *id, 
     if (!copy_text(call->name, sizeof call->name, name) ||
         !copy_text(call->id, sizeof call->id, id))
         evb_fail(EVBUS_EINVAL, "skipping needs a name of 1 to %d bytes and an event id of 1 to %d",
-                 EVB_HOLDER_NAME_MOST, EVB_TEXT_MAX);
+                 EVB_HOLDER_NAME_MAX, EVB_TEXT_MAX);
     else if (evb_timer_init(&call->timer, &bus->loop, on_timer, call) == 0)
         return &call->base;
     return evb_admin_reject(&call->base);

@@ -12,9 +12,9 @@
 
 /* The first window, or two for each worker. Other processes can claim the events beyond it. */
 enum { AHEAD = 64 };
-enum { FIRST_MS = 40 };                 /* looked at again after 40, 80, ... 5120 ms */
-enum { PASSING_LEVEL = 3 };             /* when Redis will not right now: 320 ms */
-enum { TRIES_MOST = 3, TRY_LEVEL = 4 }; /* of one event whose handler fails: after 1.3, 2.6 s */
+enum { FIRST_MS = 40 };                /* looked at again after 40, 80, ... 5120 ms */
+enum { PASSING_LEVEL = 3 };            /* when Redis will not right now: 320 ms */
+enum { TRIES_MAX = 3, TRY_LEVEL = 4 }; /* of one event whose handler fails: after 1.3, 2.6 s */
 enum { PACE_MS = 250 }; /* between two checks of a window that has grown, or of a pause */
 
 static struct evb_claim_sub *sub_of(const struct evb_node *node)
@@ -125,7 +125,7 @@ static void wait(struct evb_claim *claim, int level, int64_t left_ms)
 static void retry_or_finish(struct evb_claim *claim)
 {
     claim->unclaimed = false;
-    if (claim->rc == EVB_CALL_FAILED && ++claim->tries < TRIES_MOST)
+    if (claim->rc == EVB_CALL_FAILED && ++claim->tries < TRIES_MAX)
         wait(claim, TRY_LEVEL + claim->tries, -1);
     else
         evb_claim_finish(claim, claim->rc != EVB_CALL_NONE);

@@ -14,7 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { LINES_MOST = 32 };
+enum { LINES_MAX = 32 };
 
 struct line {
     int64_t stamp_ms, from_ms, to_ms; /* Unix time of the server */
@@ -189,10 +189,10 @@ static void free_starts(evbus_sub *sub)
 /* ---- reading ---- */
 
 /* Any client can write the field, so reading stops at a malformed line. */
-static int parse(const char *text, const char *own_node, struct line lines[LINES_MOST])
+static int parse(const char *text, const char *own_node, struct line lines[LINES_MAX])
 {
     int count = 0;
-    for (int length = 0; count < LINES_MOST; count++, text += length) {
+    for (int length = 0; count < LINES_MAX; count++, text += length) {
         struct line *line = &lines[count];
         char node[EVB_NODE_LENGTH + 1];
         if (sscanf(text, "%15" SCNd64 " %15" SCNd64 " %15" SCNd64 " %16s %255s%n", &line->stamp_ms,
@@ -230,7 +230,7 @@ static void on_read(const struct evb_reply *reply, void *user)
     struct record *record = user;
     int64_t asked_ms = record->asked_ms;
     record->asked_ms = 0;
-    struct line *lines = evb_reply_fits(reply, "$") ? evb_calloc(LINES_MOST, sizeof *lines) : NULL;
+    struct line *lines = evb_reply_fits(reply, "$") ? evb_calloc(LINES_MAX, sizeof *lines) : NULL;
     if (!lines)
         return;
     record->read_ms = asked_ms;

@@ -6,7 +6,7 @@
 #include <string.h>
 
 /* Bounds the duration of a call. A group adds up to 26 words, and hosted servers accept 3,999. */
-enum { GROUPS_MOST = 100 };
+enum { GROUPS_MAX = 100 };
 
 static const char *const script_names[EVB_SCRIPTS] = {
     [EVB_SCRIPT_MEMBER] = "member", [EVB_SCRIPT_FEED] = "feed", [EVB_SCRIPT_TAKEOVER] = "takeover"};
@@ -124,7 +124,7 @@ static void send_batch(struct evb_batcher *batcher, struct batch *batch)
     EVB_WORDS(&args.keys, evb_redis_key(batcher->redis, EVB_KEY_GROUPS));
     EVB_LIST_EACH(&batcher->calls, node) {
         struct call *call = call_at(node);
-        if (call->caller.user != group && ++groups > GROUPS_MOST)
+        if (call->caller.user != group && ++groups > GROUPS_MAX)
             break;
         group = call->caller.user;
         add_args(&args, call);

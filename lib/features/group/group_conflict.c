@@ -21,7 +21,7 @@
 #include <string.h>
 
 enum { KEPT_BEATS = 4 };
-enum { RECLAIM_LEAST_MS = 100, RECLAIM_MOST_MS = 86400000 }; /* the range of group.reclaim */
+enum { RECLAIM_MIN_MS = 100, RECLAIM_MAX_MS = 86400000 }; /* the range of group.reclaim */
 
 void evb_group_compare_key(struct evb_group *group, const char *key)
 {
@@ -147,7 +147,7 @@ static void on_adopted_reclaim(const struct evb_reply *reply, void *user)
     struct evb_group *group = user;
     struct evb_groups *all = group->all;
     int64_t reclaim_ms = evb_reply_fits(reply, "$") ? strtoll(reply->text, NULL, 10) : 0;
-    if (reclaim_ms >= RECLAIM_LEAST_MS && reclaim_ms <= RECLAIM_MOST_MS &&
+    if (reclaim_ms >= RECLAIM_MIN_MS && reclaim_ms <= RECLAIM_MAX_MS &&
         reclaim_ms != all->reclaim_ms) {
         all->reclaim_ms = reclaim_ms;
         all->renew_at_ms = evb_clock_mono_ms();

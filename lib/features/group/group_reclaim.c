@@ -11,7 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { LOSSES_MOST = 3 }; /* after this many, the entry is assumed to be the cause */
+enum { LOSSES_MAX = 3 }; /* after this many, the entry is assumed to be the cause */
 
 void evb_takeover_request(struct evb_group *group)
 {
@@ -61,7 +61,7 @@ static bool takes_returned(const struct evb_group *group)
 
 static int64_t suspect_room(const struct evb_group *group)
 {
-    return takes_returned(group) ? EVB_TAKEOVER_MOST : evb_trial_suspect_room(group);
+    return takes_returned(group) ? EVB_TAKEOVER_MAX : evb_trial_suspect_room(group);
 }
 
 bool evb_takeover_blocks_reading(const struct evb_group *group)
@@ -165,7 +165,7 @@ static void fetch(struct evb_group *group, struct evb_reply *const found[], size
     *hand = (struct evb_group_hand){.times = (int)found[1]->integer, .idle_ms = found[2]->integer};
     snprintf(hand->id, sizeof hand->id, "%s", found[0]->text);
     all->next_at = all->next_count = 0;
-    if (group->takeover.losses >= LOSSES_MOST && !strcmp(group->takeover.lost_id, hand->id)) {
+    if (group->takeover.losses >= LOSSES_MAX && !strcmp(group->takeover.lost_id, hand->id)) {
         bury_unread(group, hand);
     } else if (request_entry(group, hand->id)) {
         for (size_t i = 0; i < more && i < EVB_COUNT(all->fetched_next) &&
@@ -271,7 +271,7 @@ static int64_t grace_ms(const struct evb_groups *all)
 static void search(struct evb_group *group, enum evb_takeover_need offer)
 {
     struct evb_group_takeover *takeover = &group->takeover;
-    takeover->batch = waits_for_room(group) && !takeover->was_cut ? EVB_TAKEOVER_MOST : 1;
+    takeover->batch = waits_for_room(group) && !takeover->was_cut ? EVB_TAKEOVER_MAX : 1;
     if (!call_takeover(group, takeover->from, "", grace_ms(group->all), offer,
                        free_slots(group, takeover->batch), on_found)) {
         evb_trial_release(group);

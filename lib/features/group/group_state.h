@@ -21,10 +21,10 @@
 enum {
     EVB_GROUP_NAME = 64, /* maximum length of a group's name */
     EVB_GROUP_FROM = 64,
-    EVB_GROUP_KEY = 128,   /* bytes of key= that are compared */
-    EVB_FEED_KEY = 17,     /* bytes of a key's text */
-    EVB_SILENT_BEATS = 2,  /* another member that is silent for longer is ignored */
-    EVB_TAKEOVER_MOST = 64 /* entries in one step */
+    EVB_GROUP_KEY = 128,  /* bytes of key= that are compared */
+    EVB_FEED_KEY = 17,    /* bytes of a key's text */
+    EVB_SILENT_BEATS = 2, /* another member that is silent for longer is ignored */
+    EVB_TAKEOVER_MAX = 64 /* entries in one step */
 };
 
 /* A group's statistics, in events unless noted. */
@@ -315,7 +315,7 @@ struct evb_groups { /* of a bus, in one partition */
     struct evb_node suspects;   /* jobs in flight that have been in a crash */
     int searches;               /* for takeovers, whose replies are pending */
     struct evb_group *reserves; /* the group that has reserved slots for a takeover; or NULL */
-    char fetched_next[EVB_TAKEOVER_MOST - 1][EVB_ENTRY_ID]; /* ids that follow its takeover.found */
+    char fetched_next[EVB_TAKEOVER_MAX - 1][EVB_ENTRY_ID]; /* ids that follow its takeover.found */
     size_t next_at, next_count;
     int64_t up_ms, down_ms; /* monotonic: the last connection, and disconnection (0: none) */
     int64_t outage_ms;      /* between those two */

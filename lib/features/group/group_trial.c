@@ -129,7 +129,7 @@ int64_t evb_trial_suspect_room(const struct evb_group *group)
 {
     int64_t room = 0;
     if (group->share.state == EVB_SHARE_WITH_PEERS)
-        return EVB_TAKEOVER_MOST;
+        return EVB_TAKEOVER_MAX;
     EVB_LIST_EACH(&group->members, node) {
         const struct evb_member *member = evb_member_at(node);
         const struct evb_lanes *lanes = member->sub->lanes;

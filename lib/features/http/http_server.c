@@ -16,11 +16,11 @@
 #include <unistd.h>
 
 enum {
-    CONNECTIONS_MOST = 32, /* further clients wait in the kernel's backlog */
-    GRACE_MS = 250,        /* after this, a waiting client may replace a connection */
-    RETRY_MS = 100,        /* before accepting again */
+    CONNECTIONS_MAX = 32, /* further clients wait in the kernel's backlog */
+    GRACE_MS = 250,       /* after this, a waiting client may replace a connection */
+    RETRY_MS = 100,       /* before accepting again */
     IDLE_S = 10,
-    HEADERS_MOST = 8192
+    HEADERS_MAX = 8192
 };
 
 /* DRAINING: closing a socket with unread input resets it, and the client may lose the response. */
@@ -35,7 +35,7 @@ struct connection {
     int64_t accepted_ms;
     struct evb_buf response;
     size_t received, sent;
-    char request[HEADERS_MOST + 1];
+    char request[HEADERS_MAX + 1];
 };
 
 struct evb_http_server {
@@ -122,13 +122,13 @@ static bool must_wait(ssize_t result)
 static bool read_request(struct connection *connection)
 {
     ssize_t n = recv(connection->fd, connection->request + connection->received,
-                     HEADERS_MOST - connection->received, 0);
+                     HEADERS_MAX - connection->received, 0);
     if (n <= 0)
         return must_wait(n);
     connection->received += (size_t)n;
     char *request = connection->request + strspn(connection->request, "\r\n");
     bool complete = strstr(request, "\n\r\n") || strstr(request, "\n\n");
-    if (!complete && connection->received < HEADERS_MOST)
+    if (!complete && connection->received < HEADERS_MAX)
         return true;
     bool head = strncmp(request, "HEAD ", 5) == 0;
     struct evb_http_answer answer =
@@ -155,7 +155,7 @@ static bool send_response(struct connection *connection)
 
 static bool drain(struct connection *connection)
 {
-    ssize_t n = recv(connection->fd, connection->request, HEADERS_MOST, 0);
+    ssize_t n = recv(connection->fd, connection->request, HEADERS_MAX, 0);
     return n > 0 || must_wait(n);
 }
 
@@ -234,7 +234,7 @@ static struct connection *oldest(const struct evb_http_server *server)
 /* Idle connections must not lock probes out. False: all are too young to be closed. */
 static bool make_room(struct evb_http_server *server)
 {
-    if (server->count < CONNECTIONS_MOST)
+    if (server->count < CONNECTIONS_MAX)
         return true;
     struct connection *connection = oldest(server);
     if (evb_clock_mono_ms() - connection->accepted_ms < GRACE_MS)
@@ -275,7 +275,7 @@ static void on_accept(evutil_socket_t listener, short what, void *arg)
         return;
     }
     /* Only the first client is known to be waiting, so no room is made for further ones. */
-    for (int room = CONNECTIONS_MOST - server->count; room > 0; room--) {
+    for (int room = CONNECTIONS_MAX - server->count; room > 0; room--) {
         int fd = evb_fd_accept(listener);
         if (fd < 0 && (must_wait(fd) || errno == ECONNABORTED))
             return;

@@ -11,7 +11,7 @@
 #include "local/retrier.h"
 
 /* A successor repeats the events that were handled beyond the checkpoint. */
-enum { LEAD_MOST = 10000 };
+enum { LEAD_MAX = 10000 };
 /* With retries=forever, the delay must leave most of history.ttl for the outage itself. */
 enum { FOREVER_DELAY_MS = 30000, FOREVER_ATTEMPTS_PER_TTL = 10 };
 
@@ -117,7 +117,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
         return evb_fail_memory();
     evb_retrier_init(&backoff->retrier, sub, &bus->log, plan_retries(bus, options->retries));
     if (sub->source == EVB_SOURCE_HISTORY)
-        evb_replay_of(sub)->progress.lead_most = LEAD_MOST;
+        evb_replay_of(sub)->progress.lead_most = LEAD_MAX;
     return evb_timer_init(&backoff->timer, &bus->loop, look_at, backoff);
 }
 

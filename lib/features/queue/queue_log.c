@@ -7,7 +7,7 @@
 #include "local/queue.h"
 #include <stdio.h>
 
-enum { UNREAD_MOST = 1000 };
+enum { UNREAD_MAX = 1000 };
 
 struct sink {
     atomic_int unread;       /* lines that the program has not released */
@@ -23,7 +23,7 @@ static void send_line(struct evbus *bus, evbus_queue *queue, int64_t tag, int le
                       const char *line)
 {
     struct sink *sink = bus->part[EVB_PART_queue_log];
-    if (atomic_load(&sink->unread) >= UNREAD_MOST) {
+    if (atomic_load(&sink->unread) >= UNREAD_MAX) {
         atomic_fetch_add(&sink->dropped, 1);
         return;
     }

@@ -19,9 +19,9 @@
 enum {
     ROUND_REPLIES = 4,
     PAUSE_MS = 100,
-    PAUSE_FACTOR = 10,   /* the pause grows by this multiple of the round's duration */
-    PAUSE_MOST_MS = 500, /* a cap, because the process may just have been descheduled */
-    UNCONFIRMED_MOST = 16
+    PAUSE_FACTOR = 10,  /* the pause grows by this multiple of the round's duration */
+    PAUSE_MAX_MS = 500, /* a cap, because the process may just have been descheduled */
+    UNCONFIRMED_MAX = 16
 };
 
 static void on_confirmed(const struct evb_reply *reply, void *user)
@@ -38,7 +38,7 @@ static void send_reply(struct evb_status *status, const char *node, const char *
     evb_buf_add(&inbox, bus->partition->inbox, evb_status_inbox_prefix(bus));
     evb_buf_add(&inbox, node, EVB_NODE_LENGTH);
     const char *words[] = {evb_status_publish_command(bus), inbox.data, reply, NULL};
-    if (!inbox.failed && status->unconfirmed < UNCONFIRMED_MOST)
+    if (!inbox.failed && status->unconfirmed < UNCONFIRMED_MAX)
         status->unconfirmed += evb_redis_send(&bus->partition->redis, words, on_confirmed, status);
     evb_buf_fini(&inbox);
 }
@@ -61,7 +61,7 @@ static void answer_round(void *user)
     memmove(status->requesters, status->requesters + count,
             status->requester_count * EVB_NODE_LENGTH);
     int64_t pause_ms = PAUSE_MS + PAUSE_FACTOR * (evb_clock_mono_ms() - began_ms);
-    evb_timer_set(&status->pause, evb_min(pause_ms, PAUSE_MOST_MS));
+    evb_timer_set(&status->pause, evb_min(pause_ms, PAUSE_MAX_MS));
 }
 
 static void take_request(struct evb_status *status, const char *node, size_t length)

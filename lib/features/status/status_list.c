@@ -21,7 +21,7 @@
 #include <stdio.h>
 
 enum {
-    BUSES_MOST = 20000,
+    BUSES_MAX = 20000,
     REPORTS_BYTES = 64 << 20,
     BUSY_LOOP_MS = 1000 /* how much longer than wait_ms a caller waits for its own loop */
 };
@@ -74,7 +74,7 @@ static void note_limit(struct listing *call)
 {
     snprintf(call->note, sizeof call->note,
              "the list may be incomplete: it has reached %d buses or %d MiB, or memory ran out",
-             BUSES_MOST, REPORTS_BYTES >> 20);
+             BUSES_MAX, REPORTS_BYTES >> 20);
 }
 
 static struct service *find_or_add(struct listing *call, const char *node)
@@ -82,7 +82,7 @@ static struct service *find_or_add(struct listing *call, const char *node)
     struct service *service = evb_map_get(&call->services.map, node, EVB_NODE_LENGTH);
     if (service)
         return service;
-    if (call->services.count < BUSES_MOST)
+    if (call->services.count < BUSES_MAX)
         service = evb_rows_add(&call->services, node, EVB_NODE_LENGTH, sizeof *service);
     if (service)
         memcpy(service->node, node, EVB_NODE_LENGTH);

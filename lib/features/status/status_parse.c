@@ -79,7 +79,7 @@ static const struct member report[] = {{"node", .kind = NODE},
                                        {"states", ARRAY, .optional = true},
                                        {0}};
 
-enum { MEMBERS_MOST = EVB_COUNT(report) };
+enum { MEMBERS_MAX = EVB_COUNT(report) };
 
 struct value { /* valid JSON without white space around it; `start` NULL: there is none */
     const char *start, *end;
@@ -221,7 +221,7 @@ static bool copy_value(struct value value, const struct member *member, struct e
 
 static bool copy_object(struct value object, const struct member *members, struct evb_buf *out)
 {
-    struct value key, found[MEMBERS_MOST] = {0};
+    struct value key, found[MEMBERS_MAX] = {0};
     const char *at = object.start;
     if (*at != '{')
         return false;

@@ -18,7 +18,7 @@
 #include <unistd.h>
 
 enum {
-    IMPAIRED_MOST = 100,    /* subscriptions in the health report */
+    IMPAIRED_MAX = 100,     /* subscriptions in the health report */
     PUBLISHES_BYTES = 4096, /* of the report */
     TAIL_BYTES = 128        /* for what follows the subscriptions */
 };
@@ -358,7 +358,7 @@ void evb_status_write_impaired(const struct evbus *bus, struct evb_buf *out)
     evb_buf_char(out, '[');
     while (evb_walk_next(&walk)) {
         unsigned states = atomic_load(&walk.sub->states);
-        if (!states || count++ >= IMPAIRED_MOST)
+        if (!states || count++ >= IMPAIRED_MAX)
             continue;
         evb_json_begin(out, NULL, '{');
         write_identity(walk.sub, out);

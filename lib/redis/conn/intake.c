@@ -6,7 +6,7 @@
 
 enum { PIECE = 4 * 1024, WORDS = 4 };
 
-#define NUMBER_MOST 100000000000000000 /* below this, one more digit cannot overflow */
+#define NUMBER_MAX 100000000000000000 /* below this, one more digit cannot overflow */
 
 /* ---- parsing in place ---- */
 
@@ -91,7 +91,7 @@ static enum found read_number(char **p, const char *end, struct evb_reply *reply
 {
     char *at = *p + 1;
     long long number = 0;
-    while (at < end && *at >= '0' && *at <= '9' && number < NUMBER_MOST)
+    while (at < end && *at >= '0' && *at <= '9' && number < NUMBER_MAX)
         number = number * 10 + (*at++ - '0');
     if (end - at < 2)
         return FOUND_PART;

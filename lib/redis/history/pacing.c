@@ -4,10 +4,10 @@
 #include <string.h>
 
 enum { LEAST_BYTES = 4 << 10, FIRST_BYTES = 128 << 10 };
-enum { TARGET_US = EVB_PACING_MS * 1000, TARGET_MOST_US = 1500000 };
+enum { TARGET_US = EVB_PACING_MS * 1000, TARGET_MAX_US = 1500000 };
 enum { TARGET_TRIPS = 4 }; /* single pages then leave the link idle for a fifth of the time */
 enum { GROWTH = 16 };      /* a traffic shaper lets a short burst pass at full speed */
-enum { PAGE_LEAST = 64, DOUBLINGS_MOST = 8 };
+enum { PAGE_MIN = 64, DOUBLINGS_MAX = 8 };
 
 int64_t evb_pacing_first_budget(size_t pending)
 {
@@ -24,13 +24,13 @@ static int64_t fit_link(int64_t budget, const struct evb_transfer *transfer, int
     int64_t latency_us =
         evb_max(transfer->took_us - least_us - transfer->blocked_us, transfer->round_trip_us);
     int64_t target_us = evb_max(
-        evb_min(TARGET_TRIPS * latency_us, evb_min(lease_us / 6, TARGET_MOST_US)), TARGET_US);
+        evb_min(TARGET_TRIPS * latency_us, evb_min(lease_us / 6, TARGET_MAX_US)), TARGET_US);
     int64_t scaled = transfer->bytes * target_us, unblocked_us = least_us - transfer->blocked_us;
     if (unblocked_us > target_us)
         return evb_max(evb_min(scaled / unblocked_us, budget), LEAST_BYTES);
     int64_t proven = scaled / evb_max(most_us, target_us / GROWTH);
     int64_t likely = scaled / evb_max(least_us, target_us / 2);
-    return evb_min(evb_max(evb_max(proven, likely), budget), EVB_PACING_MOST_BYTES);
+    return evb_min(evb_max(evb_max(proven, likely), budget), EVB_PACING_MAX_BYTES);
 }
 
 /* A delay that endangers leases may also come from the server or a proxy. Whatever its cause, it
@@ -49,7 +49,7 @@ int64_t evb_pacing_next_budget(int64_t budget, const struct evb_transfer *transf
 int64_t evb_pipeline_page(int64_t room, int64_t budget, int64_t entry_bytes)
 {
     int64_t entries = evb_min(room, budget / 4 * 3 / evb_max(entry_bytes, 1)) / EVB_PIPELINE_DEPTH;
-    return entries > PAGE_LEAST ? entries : 0;
+    return entries > PAGE_MIN ? entries : 0;
 }
 
 /* The time beyond the round trip may also be a rise in latency, so it can delay only one page of
@@ -85,6 +85,6 @@ struct evb_pipelined evb_pipeline_pop(struct evb_pipeline *pipeline)
 
 void evb_pipeline_miss(struct evb_pipeline *pipeline)
 {
-    pipeline->misses += pipeline->misses < DOUBLINGS_MOST;
+    pipeline->misses += pipeline->misses < DOUBLINGS_MAX;
     pipeline->rest = 1 << pipeline->misses;
 }

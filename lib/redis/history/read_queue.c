@@ -5,10 +5,10 @@
 #include "event/event.h"
 #include <string.h>
 
-enum { READS_LEAST = 4, SHARERS_MOST = 1024, CANDIDATES_MOST = 4096 };
+enum { READS_MIN = 4, SHARERS_MAX = 1024, CANDIDATES_MAX = 4096 };
 enum { FIRST_BYTES = 32 << 10, CUT_MS = 60000, VOLUME_FACTOR = 8 };
 enum { OVERTAKE_FACTOR = 8, OVERTAKE_INTERVAL = 16 };
-enum { WILDCARDS_MOST = 8 }; /* with one literal prefix; filter.lua does not apply more */
+enum { WILDCARDS_MAX = 8 }; /* with one literal prefix; filter.lua does not apply more */
 
 struct plan { /* a command that is being formed */
     struct evb_read_command *command;
@@ -18,7 +18,7 @@ struct plan { /* a command that is being formed */
     struct evb_buf lines;    /* patterns and positions, for read.lua */
     struct evb_map patterns; /* a set */
     uint8_t wildcards
-        [SHARERS_MOST]; /* the number of such patterns, by the hash of their literal prefix */
+        [SHARERS_MAX]; /* the number of such patterns, by the hash of their literal prefix */
     struct evb_filter filter;
     int64_t most, bytes;
 };
@@ -32,7 +32,7 @@ static struct evb_read *read_of(struct evb_node *node)
 
 static int limit_of(const struct evb_read_queue *queue)
 {
-    return (int)evb_min(READS_LEAST + queue->asks->round_trip_us / 1000, EVB_READS_MOST);
+    return (int)evb_min(READS_MIN + queue->asks->round_trip_us / 1000, EVB_READS_MAX);
 }
 
 /* ---- forming a command ---- */
@@ -93,7 +93,7 @@ static bool add_pattern(struct plan *plan, const struct evb_page_request *reques
     size_t literal = evb_page_literal_length(request);
     if (pattern[literal]) {
         uint8_t *count = &plan->wildcards[evb_hash(pattern, literal) % sizeof plan->wildcards];
-        if (*count == WILDCARDS_MOST)
+        if (*count == WILDCARDS_MAX)
             return false;
         ++*count;
     }
@@ -180,7 +180,7 @@ static void let_large_read_overtake(struct evb_read_queue *queue)
             queue->overtake_wait = OVERTAKE_INTERVAL - 1;
             return;
         }
-        if (++candidates == CANDIDATES_MOST)
+        if (++candidates == CANDIDATES_MAX)
             return;
     }
 }
@@ -199,7 +199,7 @@ static void send_next(struct evb_read_queue *queue)
     EVB_LIST_EACH(&queue->waiting, node) {
         if (may_share(&plan, read_of(node)) && add_pattern(&plan, &read_of(node)->request))
             add_read(&plan, read_of(node));
-        if (plan.count == SHARERS_MOST || ++candidates == CANDIDATES_MOST)
+        if (plan.count == SHARERS_MAX || ++candidates == CANDIDATES_MAX)
             break;
     }
     add_sought_positions(&plan);

@@ -11,7 +11,7 @@
 #include "redis/history/pacing.h"
 #include "redis/history/page_split.h"
 
-enum { EVB_READS_MOST = 32 };   /* commands in flight to the most distant server */
+enum { EVB_READS_MAX = 32 };    /* commands in flight to the most distant server */
 enum { EVB_READ_REACH = 1024 }; /* entries: about half of a page of small events */
 
 struct evb_read;
@@ -45,7 +45,7 @@ struct evb_read_queue {
         struct evb_position start;
         bool seeks, is_shared;
         struct evb_sent sent;
-    } commands[EVB_READS_MOST];
+    } commands[EVB_READS_MAX];
     int in_flight, shared;   /* commands; those of several reads */
     int overtake_wait;       /* commands that must be sent before a read may overtake again */
     int answering;           /* replies that are being delivered; meanwhile, nothing is sent */

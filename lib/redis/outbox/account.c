@@ -14,7 +14,7 @@
 /* ---- admission ---- */
 
 /* Minimum room for reports of the events that a full outbox drops, however small the outbox is. */
-enum { REPORTS_AT_LEAST = 1024, REPORT_BYTES_AT_LEAST = 1 << 20 };
+enum { REPORTS_AT_MIN = 1024, REPORT_BYTES_AT_MIN = 1 << 20 };
 enum { LARGE = 4096 };
 
 static int64_t event_limit(const struct evb_account *account)
@@ -99,8 +99,8 @@ bool evb_account_has_room(const struct evb_account *account, size_t size,
 
 bool evb_account_has_report_room(const struct evb_account *account, size_t size)
 {
-    int64_t events = event_limit(account) + headroom(account->max_events, REPORTS_AT_LEAST) / 2;
-    int64_t bytes = byte_limit(account) + headroom(account->max_bytes, REPORT_BYTES_AT_LEAST) / 2;
+    int64_t events = event_limit(account) + headroom(account->max_events, REPORTS_AT_MIN) / 2;
+    int64_t bytes = byte_limit(account) + headroom(account->max_bytes, REPORT_BYTES_AT_MIN) / 2;
     return evb_account_events(account) < events &&
            evb_account_bytes(account) + (int64_t)size <= bytes;
 }
@@ -135,8 +135,8 @@ bool evb_account_admit_follow_up(struct evb_account *account, size_t size,
 
 static bool count_report(struct evb_account *account, struct evb_room *room, size_t size)
 {
-    int64_t more_events = headroom(account->max_events, REPORTS_AT_LEAST);
-    int64_t more_bytes = headroom(account->max_bytes, REPORT_BYTES_AT_LEAST);
+    int64_t more_events = headroom(account->max_events, REPORTS_AT_MIN);
+    int64_t more_bytes = headroom(account->max_bytes, REPORT_BYTES_AT_MIN);
     return count(account, room, size, event_limit(account) + more_events,
                  byte_limit(account) + more_bytes);
 }

@@ -3,7 +3,7 @@
 #include "base/alloc.h"
 #include "base/map.h"
 
-enum { LOAD_MOST = 4, GROWTH = 8 };
+enum { LOAD_MAX = 4, GROWTH = 8 };
 
 static struct evb_item *item_of(const struct evb_node *node)
 {
@@ -46,7 +46,7 @@ void evb_id_index_add(struct evb_id_index *index, struct evb_item *item)
         evb_list_init(&index->first);
         index->buckets = &index->first;
         index->size = 1;
-    } else if (index->count > index->size * LOAD_MOST) {
+    } else if (index->count > index->size * LOAD_MAX) {
         grow(index);
     }
     evb_list_push(bucket_of(index, item), &item->by_id);

@@ -6,7 +6,7 @@
 
 enum {
     JOIN_MS = 20, /* outbox.age counts from the item's first event */
-    ROW_MOST = 80 /* maximum bytes of a row, excluding its data */
+    ROW_MAX = 80  /* maximum bytes of a row, excluding its data */
 };
 
 static const int64_t minute = 60 * INT64_C(1000000);
@@ -20,7 +20,7 @@ static bool can_join(const struct evb_tail *tail, const evbus_event *event, bool
                      bool history)
 {
     const struct evb_item *item = tail->item;
-    size_t length = event->data.length + ROW_MOST;
+    size_t length = event->data.length + ROW_MAX;
     int64_t since_us = event->time_us - tail->minute_us;
     return item && !atomic_load(&tail->passed) && local == tail->local &&
            history == tail->history && since_us >= 0 && since_us < minute &&
@@ -37,7 +37,7 @@ struct evb_item *evb_tail_lock(struct evb_tail *tail, const evbus_event *event, 
         return NULL;
     struct evb_item *item = tail->item;
     if (can_join(tail, event, local, history) &&
-        evb_buf_reserve(&item->rows, event->data.length + ROW_MOST))
+        evb_buf_reserve(&item->rows, event->data.length + ROW_MAX))
         return item;
     pthread_mutex_unlock(&tail->lock);
     return NULL;

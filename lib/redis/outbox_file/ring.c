@@ -9,7 +9,7 @@ enum {
     /* Past this offset a ring without a backlog or a window starts again at 0: a bus that keeps up
      * with its events rewrites a few pages instead of the whole file. */
     RESTART = 256 * 1024,
-    FILLER_MOST = 1 << 30
+    FILLER_MAX = 1 << 30
 };
 
 static struct evb_slot *slot_of(struct evb_node *node)
@@ -249,7 +249,7 @@ int evb_ring_write_header(struct evb_ring *ring)
 
 uint64_t evb_ring_filler_size(const struct evb_ring *ring, uint64_t place, uint64_t end)
 {
-    return least(least(end, lap_end(ring, place)) - place, FILLER_MOST);
+    return least(least(end, lap_end(ring, place)) - place, FILLER_MAX);
 }
 
 int evb_ring_fill(const struct evb_ring *ring, uint64_t place, uint64_t size)

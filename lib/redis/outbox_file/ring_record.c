@@ -33,14 +33,14 @@ struct stored_delay {
 };
 _Static_assert(sizeof(struct stored_delay) == 32, "a delay has no padding");
 
-enum { MAGIC = 0x31627665, HISTORY = 1, SCHEDULED = 2, VERSION_MOST = 2 };
+enum { MAGIC = 0x31627665, HISTORY = 1, SCHEDULED = 2, VERSION_MAX = 2 };
 enum { UNSTORED = 4, REPLACES = 8, DEDUP = 16 }; /* more flags; version 0.1.0 ignores them */
 enum { DELAYED = 32 };                           /* version 0.2.0 ignores it, too */
 enum { STATE_BITS = 3, ACKED_UNIT_MS = 10000 };
 
 /* Far above any real value, and low enough that sums do not overflow. */
-#define PLACE_MOST  (UINT64_C(1) << 62)
-#define NUMBER_MOST (INT64_C(1) << 53)
+#define PLACE_MAX  (UINT64_C(1) << 62)
+#define NUMBER_MAX (INT64_C(1) << 53)
 
 static uint64_t word_at(const char *bytes, size_t length)
 {
@@ -92,16 +92,16 @@ enum evb_header_kind evb_header_read(const char *bytes, size_t length,
     int version = stored.title[sizeof title - 1] - '0';
     if (length <= sizeof title)
         return EVB_HEADER_DAMAGED;
-    if (version < 1 || version > VERSION_MOST || stored.title[sizeof title] != '\n')
+    if (version < 1 || version > VERSION_MAX || stored.title[sizeof title] != '\n')
         return EVB_HEADER_NEWER;
     if (length < offsetof(struct stored_header, tail) || stored.room < EVB_RING_START ||
-        stored.room % EVB_RECORD_ALIGN || stored.room > (uint64_t)NUMBER_MOST)
+        stored.room % EVB_RECORD_ALIGN || stored.room > (uint64_t)NUMBER_MAX)
         return EVB_HEADER_DAMAGED;
     *header = (struct evb_ring_header){.version = version, .room = stored.room};
     if (length >= EVB_HEADER_WINDOW + sizeof header->window)
         memcpy(&header->window, bytes + EVB_HEADER_WINDOW, sizeof header->window);
-    if (stored.sum != header_sum(&stored) || stored.tail > PLACE_MOST ||
-        stored.tail % EVB_RECORD_ALIGN || stored.skipped > PLACE_MOST)
+    if (stored.sum != header_sum(&stored) || stored.tail > PLACE_MAX ||
+        stored.tail % EVB_RECORD_ALIGN || stored.skipped > PLACE_MAX)
         return EVB_HEADER_OK;
     header->extended = true;
     header->tail = stored.tail;
@@ -161,7 +161,7 @@ static bool take_schedule(struct evb_text *body, struct evb_record *record)
         return false;
     memcpy(&record->due_ms, body->ptr, width);
     *body = (struct evb_text){body->ptr + width, body->length - width};
-    return record->due_ms > 0 && record->due_ms < NUMBER_MOST && (record->key = take_text(body)) &&
+    return record->due_ms > 0 && record->due_ms < NUMBER_MAX && (record->key = take_text(body)) &&
            (record->id = take_text(body));
 }
 
@@ -185,9 +185,9 @@ static void take_delay(const char *bytes, struct evb_record *record)
     struct stored_delay stored;
     memcpy(&stored, bytes, sizeof stored);
     const struct evb_record_delay *delay = &stored.delay;
-    bool in_range = delay->length_us > 0 && delay->length_us < NUMBER_MOST &&
-                    delay->end_boot_us > 0 && delay->end_boot_us < NUMBER_MOST &&
-                    record->due_ms < NUMBER_MOST / 1000;
+    bool in_range = delay->length_us > 0 && delay->length_us < NUMBER_MAX &&
+                    delay->end_boot_us > 0 && delay->end_boot_us < NUMBER_MAX &&
+                    record->due_ms < NUMBER_MAX / 1000;
     if (in_range && stored.sum == delay_sum(delay, record))
         record->delay = *delay;
 }
@@ -245,7 +245,7 @@ size_t evb_record_length(const char *bytes, uint64_t at, uint64_t room)
     if (stored.magic != MAGIC || (stored.state != EVB_RECORD_PENDING &&
                                   stored.state != EVB_RECORD_DONE && !acked_ms_of(stored.state)))
         return 0;
-    bool valid = stored.place >= room && stored.place <= PLACE_MOST && stored.place % room == at &&
+    bool valid = stored.place >= room && stored.place <= PLACE_MAX && stored.place % room == at &&
                  stored.size % EVB_RECORD_ALIGN == 0 && stored.size <= room - at &&
                  length <= stored.size;
     return valid ? (size_t)length : 0;
@@ -275,8 +275,7 @@ bool evb_record_read(const char *bytes, struct evb_record *record)
     const char *end = channel + stored.channel + stored.body;
     if (bytes + used_length(&stored) > end)
         take_delay(end, record);
-    return stored.seq < (uint64_t)NUMBER_MOST && stored.channel > 0 &&
-           is_envelope(record->envelope);
+    return stored.seq < (uint64_t)NUMBER_MAX && stored.channel > 0 && is_envelope(record->envelope);
 }
 
 bool evb_record_is_pending(const char *bytes)

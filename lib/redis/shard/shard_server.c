@@ -208,7 +208,7 @@ void evb_redis_note_error(struct evb_redis *redis, char *error)
 
 /* ---- the end of a refusal ---- */
 
-enum { PROBE_PAUSE_MOST = 512 }; /* heartbeats */
+enum { PROBE_PAUSE_MAX = 512 }; /* heartbeats */
 
 /* Waiting must not cost events that a plain PUBLISH would have delivered. */
 int64_t evb_redis_hold_ms(const struct evb_redis *redis)
@@ -239,7 +239,7 @@ static void on_probe(const struct evb_reply *reply, void *user)
         return;
     }
     redis->probe.skip = redis->probe.pause;
-    if (redis->probe.pause < PROBE_PAUSE_MOST)
+    if (redis->probe.pause < PROBE_PAUSE_MAX)
         redis->probe.pause = redis->probe.pause ? 2 * redis->probe.pause : 1;
     redis->moves = true; /* no failure: reconnect.max.retries does not apply */
     redis->proceed(redis, EVBUS_EREMOTE,

@@ -13,7 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { REDIRECTS_MOST = 8 };
+enum { REDIRECTS_MAX = 8 };
 
 struct evb_key_master {
     struct evb_node node;
@@ -254,7 +254,7 @@ static bool redirect(struct evb_key_route *route, const char **error)
         *error = route->master->asking_error;
         return false;
     }
-    if (++route->redirects > REDIRECTS_MOST)
+    if (++route->redirects > REDIRECTS_MAX)
         return false;
     if (!evb_error_is(*error, EVB_ERROR_MOVED))
         return follow_ask(route, *error);

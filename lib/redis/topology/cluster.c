@@ -8,11 +8,11 @@
 #include <stdio.h>
 
 enum {
-    FRESH_MS = 50,         /* lookups within this time share one reply */
-    REFRESH_MS = 1000,     /* least interval of the lookups after CLUSTERDOWN */
-    ADDRESS_MS = 30000,    /* how long an address from the resolver is kept */
-    MEMBERS_MOST = 32,     /* leaves room for seeds and their addresses */
-    FRAME_MOST = 16 << 20, /* reply limit; allows for widely scattered slots */
+    FRESH_MS = 50,        /* lookups within this time share one reply */
+    REFRESH_MS = 1000,    /* least interval of the lookups after CLUSTERDOWN */
+    ADDRESS_MS = 30000,   /* how long an address from the resolver is kept */
+    MEMBERS_MAX = 32,     /* leaves room for seeds and their addresses */
+    FRAME_MAX = 16 << 20, /* reply limit; allows for widely scattered slots */
 };
 
 struct evb_cluster_node { /* a node that can be asked for the slots */
@@ -44,7 +44,7 @@ static struct evb_cluster_node *add(struct evb_cluster *cluster, const struct ev
     struct evb_cluster_node *node =
         cluster->count < EVB_CLUSTER_NODES ? evb_calloc(1, sizeof *node) : NULL;
     if (!node ||
-        evb_conn_init(&node->dialer.conn, &cluster->client, &node_type, FRAME_MOST, node) != 0) {
+        evb_conn_init(&node->dialer.conn, &cluster->client, &node_type, FRAME_MAX, node) != 0) {
         evb_free(node);
         return NULL;
     }
@@ -56,7 +56,7 @@ static struct evb_cluster_node *add(struct evb_cluster *cluster, const struct ev
 static void add_member(const struct evb_endpoint *at, void *user)
 {
     struct evb_cluster *cluster = user;
-    struct evb_cluster_node *node = cluster->members < MEMBERS_MOST ? add(cluster, at) : NULL;
+    struct evb_cluster_node *node = cluster->members < MEMBERS_MAX ? add(cluster, at) : NULL;
     if (!node)
         return;
     cluster->members += !node->member;

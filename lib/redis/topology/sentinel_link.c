@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { FRAME_MOST = 1 << 20 };
+enum { FRAME_MAX = 1 << 20 };
 
 static const char channel[] = "+switch-master";
 
@@ -227,7 +227,7 @@ int evb_sentry_init(struct evb_sentry *sentry, struct evb_sentries *all,
                                               .ready = on_ready,
                                               .reply = on_reply,
                                               .down = on_down};
-    int rc = evb_conn_init(&sentry->dialer.conn, &all->client, &type, FRAME_MOST, sentry);
+    int rc = evb_conn_init(&sentry->dialer.conn, &all->client, &type, FRAME_MAX, sentry);
     sentry->all = all;
     evb_dialer_init(&sentry->dialer, endpoint, on_another_address);
     return rc;

@@ -13,7 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 60000, JOBS = 30, MEMBERS_MOST = 3 };
+enum { SOON = 60000, JOBS = 30, MEMBERS_MAX = 3 };
 
 #define STREAM "evbus:group:{0}:g:evbus:events:job"
 
@@ -87,7 +87,7 @@ static int member_main(char **argv)
 
 static struct server *server;
 static char path[120];
-static pid_t members[MEMBERS_MOST];
+static pid_t members[MEMBERS_MAX];
 static int deaths;
 
 static void start_member(int i, const char *name, const char *options)

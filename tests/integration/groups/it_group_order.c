@@ -25,7 +25,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { SOON = 120000, MEMBERS = 8, RECLAIM_MS = 600000, KILLS_MOST = 1000 };
+enum { SOON = 120000, MEMBERS = 8, RECLAIM_MS = 600000, KILLS_MAX = 1000 };
 enum { PIDS = 1 << 22 }; /* Linux has no more */
 
 #define STREAM "evbus:group:{0}:g:evbus:events:order.*"
@@ -195,7 +195,7 @@ static void judge(const char *faults, int customers, int each)
     FILE *in = fopen(path, "r");
     char what;
     int customer, number, process, again = 0;
-    int ended[KILLS_MOST + MEMBERS + 1], ends = 0;
+    int ended[KILLS_MAX + MEMBERS + 1], ends = 0;
     ck_assert(lines && in);
     while (fscanf(in, " %c %d %d %d", &what, &customer, &number, &process) == 4) {
         struct line *line = &lines[customer];
@@ -250,7 +250,7 @@ static void publish(evbus *bus, int customer, int number)
 /* EVB_TEST_KILLS: how many members are killed; every fifth one is frozen instead. */
 START_TEST(one_customer_one_member)
 {
-    int kills = suite_number("EVB_TEST_KILLS", 1, KILLS_MOST, 10);
+    int kills = suite_number("EVB_TEST_KILLS", 1, KILLS_MAX, 10);
     int customers = 20 * kills, each = 10;
     char faults[60];
     snprintf(path, sizeof path, "%s/book", suite_folder());

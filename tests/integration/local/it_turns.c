@@ -26,7 +26,7 @@ static void publish_jobs(evbus *bus, int count)
 
 /* ---- jobs that work, and then publish into room for 20 events that drains slowly ---- */
 
-enum { JOBS = 12, OUTPUT_MOST = 40, WORK_US = 1000000, DRAIN_US = 30000, ITEM_BYTES = 16000 };
+enum { JOBS = 12, OUTPUT_MAX = 40, WORK_US = 1000000, DRAIN_US = 30000, ITEM_BYTES = 16000 };
 
 static const struct workload {
     const char *workers, *setting, *value;
@@ -39,11 +39,11 @@ static const struct workload {
 };
 
 static const struct workload *workload;
-static atomic_int runs, received, duplicates, seen[JOBS * OUTPUT_MOST];
+static atomic_int runs, received, duplicates, seen[JOBS * OUTPUT_MAX];
 
 static int work_and_publish(evbus_sub *sub, evbus_event *job, void *bus)
 {
-    int first = atoi(evbus_event_data(job, NULL)) * OUTPUT_MOST, rc = 0;
+    int first = atoi(evbus_event_data(job, NULL)) * OUTPUT_MAX, rc = 0;
     (void)sub;
     atomic_fetch_add(&runs, 1);
     nap_us(WORK_US);
@@ -122,7 +122,7 @@ static int count_quickly(evbus_sub *sub, evbus_event *job, void *count)
 /* With this history, the copy allows its member 50 ms between two replies. */
 START_TEST(copying_group_runs_beside_a_slow_handler)
 {
-    enum { WARM_UP = 16, COPIED = 10, SLOW_MOST = 100 };
+    enum { WARM_UP = 16, COPIED = 10, SLOW_MAX = 100 };
     static atomic_int slow, copied;
     struct server *server = server_start(NULL);
     evbus *publisher = server_bus(server, "history.max.bytes", "8MiB", NULL);
@@ -131,7 +131,7 @@ START_TEST(copying_group_runs_beside_a_slow_handler)
     publish_jobs(publisher, 5000);
     subscribe(member, "job", "group=index from=all", count_quickly, &copied);
     expect_count(&slow, slow + WARM_UP, SOON);
-    int goal = copied + COPIED, slow_most = slow + SLOW_MOST;
+    int goal = copied + COPIED, slow_most = slow + SLOW_MAX;
     for (struct wait wait = wait_for(SOON); copied < goal;) {
         ck_assert_int_le(slow, slow_most);
         ck_assert(wait_more(&wait));

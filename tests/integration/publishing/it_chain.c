@@ -19,7 +19,7 @@
 #include <string.h>
 #include <sys/resource.h>
 
-enum { INPUTS_MOST = 256, PULL_MOST = 4 };
+enum { INPUTS_MAX = 256, PULL_MOST = 4 };
 
 static const struct worker {
     const char *options;
@@ -67,7 +67,7 @@ static pthread_t consumer;
 static const struct worker *worker;
 static atomic_int fan_out;
 static int (*publish)(evbus_event *input);
-static atomic_int calls, calls_of[INPUTS_MOST], warnings;
+static atomic_int calls, calls_of[INPUTS_MAX], warnings;
 static const char *warning; /* counted in `warnings` */
 
 static int publish_plain(evbus_event *input)
@@ -207,7 +207,7 @@ static void set_up(void)
     warning = NULL;
     refusal = NULL;
     calls = warnings = 0;
-    for (int i = 0; i < INPUTS_MOST; i++)
+    for (int i = 0; i < INPUTS_MAX; i++)
         calls_of[i] = 0;
 }
 

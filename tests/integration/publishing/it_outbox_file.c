@@ -17,7 +17,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-enum { PAUSE_US = 200, KILLS_MOST = 10000 };
+enum { PAUSE_US = 200, KILLS_MAX = 10000 };
 
 struct counters { /* in a file that both processes map */
     _Atomic int begun, accepted;
@@ -77,7 +77,7 @@ static void start_publisher(struct child *child)
 }
 
 /* Numbers whose publish had not returned: each may have been accepted or not. */
-static int in_doubt[KILLS_MOST], doubts;
+static int in_doubt[KILLS_MAX], doubts;
 
 static bool is_in_doubt(int number)
 {
@@ -98,7 +98,7 @@ static bool all_there(int last)
 START_TEST(killed_again_and_again)
 {
     struct child child;
-    int kills = suite_number("EVB_TEST_KILLS", 1, KILLS_MOST, suite_scaled(20)), lost = 0;
+    int kills = suite_number("EVB_TEST_KILLS", 1, KILLS_MAX, suite_scaled(20)), lost = 0;
     unsigned seed = suite_seed("it_outbox_file");
     snprintf(file, sizeof file, "%s/outbox", suite_folder());
     snprintf(counter_file, sizeof counter_file, "%s/counters", suite_folder());

@@ -21,12 +21,12 @@
 enum {
     LANES = 6,    /* most of a round is waiting */
     LEARNING = 4, /* rounds in which nothing fails */
-    ROUNDS_MOST = 60000,
+    ROUNDS_MAX = 60000,
     SPAN_MS = 50,
     ADDRESSES = 16,
     WRONG_ENOUGH = 5, /* for a run of a part: each of them takes long */
     PART_MS = 3000,   /* and on a busy machine it is a smaller one */
-    LATER_MOST = 16   /* a site's 1st, 2nd, 4th, ... call up to this one fail in turn */
+    LATER_MAX = 16    /* a site's 1st, 2nd, 4th, ... call up to this one fail in turn */
 };
 
 static struct run { /* shared with the lanes */
@@ -37,14 +37,14 @@ static struct run { /* shared with the lanes */
     int count, broken; /* rounds, lanes */
     int64_t start_us;
     bool part; /* the first ones will do */
-    struct round rounds[ROUNDS_MOST];
+    struct round rounds[ROUNDS_MAX];
 } * run;
 
 /* ---- the rounds ---- */
 
 static void add(struct round round)
 {
-    if (run->count < ROUNDS_MOST)
+    if (run->count < ROUNDS_MAX)
         run->rounds[run->count++] = round;
 }
 
@@ -69,7 +69,7 @@ static void add_site(const struct site *site)
 {
     int early = (atomic_load(&site->early) + LEARNING - 1) / LEARNING;
     int all = early + (atomic_load(&site->late) + LEARNING - 1) / LEARNING;
-    for (int nth = 1; nth <= all && nth <= LATER_MOST; nth *= 2)
+    for (int nth = 1; nth <= all && nth <= LATER_MAX; nth *= 2)
         add_calls(site, nth, nth > early);
 }
 
@@ -83,7 +83,7 @@ static void add_all(enum scarce what)
     for (int free = 0; what == SCARCE_DESCRIPTORS && free <= 12; free++)
         for (int tls = 0; tls <= 1; tls++)
             add((struct round){.descriptors = free, .tls = tls});
-    for (int i = 0; what != SCARCE_DESCRIPTORS && i < SITES_MOST; i++)
+    for (int i = 0; what != SCARCE_DESCRIPTORS && i < SITES_MAX; i++)
         if (atomic_load(&site_at(i)->id) && is_of(site_at(i), what))
             add_site(site_at(i));
 }

@@ -20,7 +20,7 @@ enum {
 enum side { UNKNOWN, HOST, GUEST };
 
 static struct table {
-    struct site sites[SITES_MOST];
+    struct site sites[SITES_MAX];
     _Atomic uint64_t kept; /* the one thing that stays with the process: records of threads */
 } * table;
 
@@ -89,8 +89,8 @@ struct site *site_at(int index)
 
 static struct site *slot_of(uint64_t id, bool *made)
 {
-    for (uint64_t i = id, n = 0; n < SITES_MOST; i++, n++) {
-        struct site *site = &table->sites[i % SITES_MOST];
+    for (uint64_t i = id, n = 0; n < SITES_MAX; i++, n++) {
+        struct site *site = &table->sites[i % SITES_MAX];
         uint64_t there = atomic_load(&site->id);
         if (there == 0 && made && atomic_compare_exchange_strong(&site->id, &there, id)) {
             *made = true;

@@ -16,7 +16,7 @@
 enum {
     SITE_DEPTH = 10,
     SITE_KEY = 5, /* so many frames make a site: those farther out depend on how busy a loop is */
-    SITES_MOST = 16384,
+    SITES_MAX = 16384,
     SITE_REFUSED = 12,
     SITE_FOR_GOOD = 3600000 /* a span_ms */
 };
@@ -41,7 +41,7 @@ struct shortage {
 };
 
 void site_init(void);            /* before the library is used, and before any fork() */
-struct site *site_at(int index); /* 0..SITES_MOST-1; id 0: none */
+struct site *site_at(int index); /* 0..SITES_MAX-1; id 0: none */
 struct site *site_find(uint64_t id);
 
 /* ---- in the process of a round ---- */

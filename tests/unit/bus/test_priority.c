@@ -3,7 +3,7 @@
 #include "bus/bus.h"
 #include "fixtures/unit.h"
 
-enum { YIELDS_MOST = 10000 };
+enum { YIELDS_MAX = 10000 };
 
 static void (*_Atomic other_thread)(void);
 static _Thread_local int yields;
@@ -12,7 +12,7 @@ static evbus *bus;
 
 int sched_yield(void)
 {
-    if (other_thread && ++yields == YIELDS_MOST)
+    if (other_thread && ++yields == YIELDS_MAX)
         ck_abort_msg("the thread spins");
     return 0;
 }

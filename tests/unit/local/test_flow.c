@@ -14,8 +14,8 @@
 
 enum { TICK_MS = 10, RECEIVERS = 3, JOBS = 16, WORKERS = 8, SIMULATIONS = 300 };
 enum { LONG_TICKS = 200, STORM_TICKS = 1500, WAIT_TICKS = 20, END_TICKS = 200000 };
-enum { IDLE_TICKS_MOST = 30, CALM_RUNS_MOST = 25, EVENT_BYTES = 100, CROWD = 1000 };
-enum { TURN_TICKS_MOST = 30000 / TICK_MS, SLOW_WORLD_EVERY = 10 };
+enum { IDLE_TICKS_MAX = 30, CALM_RUNS_MAX = 25, EVENT_BYTES = 100, CROWD = 1000 };
+enum { TURN_TICKS_MAX = 30000 / TICK_MS, SLOW_WORLD_EVERY = 10 };
 
 struct receiver {
     evbus_sub *sub;
@@ -157,7 +157,7 @@ static void start_next(void)
     job->waited = world.idle_ticks = 0;
     job->runs++;
     job->calm_runs += world.tick > STORM_TICKS;
-    expect(job->calm_runs <= CALM_RUNS_MOST, "an input repeats without end");
+    expect(job->calm_runs <= CALM_RUNS_MAX, "an input repeats without end");
     evb_shortage_begin(job->event->input);
     evb_flow_count_calls(world.flow, 1);
 }
@@ -233,7 +233,7 @@ static void make_job(struct job *job, bool may_hang)
     job->is_oversized = !job->hangs && below(4) == 0;
     job->think_ticks = below(5) ? below(4) : below(LONG_TICKS);
     if (world.seed % SLOW_WORLD_EVERY == 0 && below(3) == 0)
-        job->think_ticks = below(2 * TURN_TICKS_MOST);
+        job->think_ticks = below(2 * TURN_TICKS_MAX);
     job->is_paced = below(3) == 0;
     job->gathers = below(3) == 0;
     job->logs = below(2);
@@ -308,7 +308,7 @@ static bool run_receivers(void) /* true: all are empty */
 /* A slow run that is repeated makes turns longer, up to 30 seconds. */
 static int idle_ticks_most(void)
 {
-    return (int)evb_min(IDLE_TICKS_MOST + 2 * world.longest_repeated_ticks, TURN_TICKS_MOST);
+    return (int)evb_min(IDLE_TICKS_MAX + 2 * world.longest_repeated_ticks, TURN_TICKS_MAX);
 }
 
 static void run_tick(void)
@@ -473,7 +473,7 @@ START_TEST(waiting_call_counts_again_after_its_turn_has_ended)
     world.sub->lanes->width = 2;
     refuse_after(0);
     start_next();
-    world.tick += TURN_TICKS_MOST;
+    world.tick += TURN_TICKS_MAX;
     run_loop();
     ck_assert(evb_flow_admits(world.flow, 1));
     evb_flow_regain_turn(world.flow);

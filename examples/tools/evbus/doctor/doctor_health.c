@@ -5,7 +5,7 @@
 #include <string.h>
 #include <sys/time.h>
 
-enum { PINGS = 5, SLOW_MS = 100, CLOCK_MS = 2000, BUFFER_LEAST = 8 << 20, FULL_PERCENT = 90 };
+enum { PINGS = 5, SLOW_MS = 100, CLOCK_MS = 2000, BUFFER_MIN = 8 << 20, FULL_PERCENT = 90 };
 
 /* ---- settings of the server ---- */
 
@@ -60,7 +60,7 @@ static void check_buffer(struct doctor *doctor)
     static const char name[] = "client-output-buffer-limit";
     char value[256];
     long long hard = 0, soft = 0, event = doctor_bytes(doctor, "event.max.bytes");
-    long long least = 4 * event > BUFFER_LEAST ? 4 * event : BUFFER_LEAST;
+    long long least = 4 * event > BUFFER_MIN ? 4 * event : BUFFER_MIN;
     int seconds = 0;
     if (!doctor_config(doctor, name, value, sizeof value)) {
         doctor_say_unchecked(doctor, "buffer", name, "'pubsub 32mb 8mb 60' is a good value");

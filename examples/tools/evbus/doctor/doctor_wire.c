@@ -12,8 +12,8 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-enum { WORDS_MOST = 32, ELEMENTS_MOST = 65536, DEPTH_MOST = 8, REPLY_MIB = 8 };
-enum { ATTEMPTS_MOST = 8, STEP_MS = 250 };
+enum { WORDS_MAX = 32, ELEMENTS_MAX = 65536, DEPTH_MAX = 8, REPLY_MIB = 8 };
+enum { ATTEMPTS_MAX = 8, STEP_MS = 250 };
 
 #if HIREDIS_MAJOR >= 1
 typedef size_t element_count;
@@ -29,7 +29,7 @@ static void *create_array(const redisReadTask *task, element_count count)
     int depth = 0;
     for (const redisReadTask *at = task; at; at = at->parent)
         depth++;
-    return count > ELEMENTS_MOST || depth > DEPTH_MOST ? NULL : stock.createArray(task, count);
+    return count > ELEMENTS_MAX || depth > DEPTH_MAX ? NULL : stock.createArray(task, count);
 }
 
 void wire_init(struct wire *wire, int wait_ms)
@@ -68,8 +68,8 @@ void wire_take(struct wire *wire, int fd)
 /* ---- connecting ---- */
 
 struct attempts {
-    struct pollfd sockets[ATTEMPTS_MOST]; /* fd -1: it has ended */
-    const struct addrinfo *addresses[ATTEMPTS_MOST];
+    struct pollfd sockets[ATTEMPTS_MAX]; /* fd -1: it has ended */
+    const struct addrinfo *addresses[ATTEMPTS_MAX];
     int count, started, pending;
     int error; /* of the first address */
 };
@@ -78,7 +78,7 @@ struct attempts {
 static void order_addresses(struct attempts *all, const struct addrinfo *list)
 {
     const struct addrinfo *next[2] = {list, list};
-    for (int other = 0; (next[0] || next[1]) && all->count < ATTEMPTS_MOST; other = !other) {
+    for (int other = 0; (next[0] || next[1]) && all->count < ATTEMPTS_MAX; other = !other) {
         const struct addrinfo *at = next[other];
         while (at && (at->ai_family != list->ai_family) != other)
             at = at->ai_next;
@@ -286,10 +286,10 @@ redisReply *wire_read(struct wire *wire)
 
 redisReply *wire_ask(struct wire *wire, const char *const *words)
 {
-    const char *list[WORDS_MOST];
+    const char *list[WORDS_MAX];
     char *command = NULL;
     int count = 0;
-    for (; words[count] && count < WORDS_MOST; count++)
+    for (; words[count] && count < WORDS_MAX; count++)
         list[count] = words[count];
     if (wire->fd < 0)
         return NULL;

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 /* A query costs Redis and this process memory. */
-enum { JOBS_MOST = 100 };
+enum { JOBS_MAX = 100 };
 
 bool bus_is_connected(const evbus *bus)
 {
@@ -64,7 +64,7 @@ static void on_history(evbus_list *list, int error, void *user)
 
 bool gateway_is_busy(const struct gateway *gateway)
 {
-    return gateway->jobs >= JOBS_MOST;
+    return gateway->jobs >= JOBS_MAX;
 }
 
 /* The same. */

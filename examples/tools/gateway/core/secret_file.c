@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { FILE_MOST = 16 << 20 };
+enum { FILE_MAX = 16 << 20 };
 
 static int split(const char *path, char *bytes, size_t length, evb_line_fn take, void *user)
 {
@@ -36,13 +36,13 @@ int secret_file_read(const char *path, evb_line_fn take, void *user)
     if (!in)
         return secret_file_fail(path, ": %s", strerror(errno));
     setvbuf(in, NULL, _IONBF, 0);
-    char *bytes = calloc(1, FILE_MOST + 2);
-    size_t length = bytes ? fread(bytes, 1, FILE_MOST + 1, in) : 0;
+    char *bytes = calloc(1, FILE_MAX + 2);
+    size_t length = bytes ? fread(bytes, 1, FILE_MAX + 1, in) : 0;
     int error;
     if (!bytes || ferror(in))
         error = secret_file_fail(path, ": %s", strerror(errno));
-    else if (length > FILE_MOST)
-        error = secret_file_fail(path, ": a token file holds at most %d bytes", FILE_MOST);
+    else if (length > FILE_MAX)
+        error = secret_file_fail(path, ": a token file holds at most %d bytes", FILE_MAX);
     else
         error = split(path, bytes, length, take, user);
     fclose(in);

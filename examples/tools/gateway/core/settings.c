@@ -113,7 +113,7 @@ static bool take_origin(struct settings *settings, const struct option *option, 
         complain(option->name, value, "give scheme and host, such as https://app.example.com");
         return false;
     }
-    if (settings->origin_count == ORIGINS_MOST) {
+    if (settings->origin_count == ORIGINS_MAX) {
         complain(option->name, value, "there are too many; \"*\" allows all");
         return false;
     }

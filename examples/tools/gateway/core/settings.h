@@ -4,13 +4,13 @@
 #include <evbus.h>
 #include <stdbool.h>
 
-enum { ORIGINS_MOST = 32 };
+enum { ORIGINS_MAX = 32 };
 
 struct settings {
     char address[64]; /* "": all */
     int port;
     const char *cert, *key, *tokens;
-    const char *origins[ORIGINS_MOST]; /* that pages may have besides the gateway's own */
+    const char *origins[ORIGINS_MAX]; /* that pages may have besides the gateway's own */
     int origin_count;
     char correlation_header[65]; /* "": none */
     int clients, subscriptions;  /* all; of each */

@@ -12,7 +12,7 @@
 #include <string.h>
 #include <strings.h>
 
-enum { TOKEN_LEAST = 16, DIGEST_ROOM = 45 };
+enum { TOKEN_MIN = 16, DIGEST_ROOM = 45 };
 
 struct token {
     struct map_node node; /* first */
@@ -68,7 +68,7 @@ static __attribute__((format(printf, 2, 3))) int refuse(const struct reader *rea
 /* A long word may be a token. */
 static const char *shown(const char *word)
 {
-    return strlen(word) < TOKEN_LEAST ? word : "...";
+    return strlen(word) < TOKEN_MIN ? word : "...";
 }
 
 static size_t separator_at(const char *text, bool splits_at_commas)
@@ -231,9 +231,9 @@ static int read_line(char *line, int number, void *user)
     *reader = (struct reader){reader->tokens, reader->path, number, 0, evb_line_uncomment(line)};
     bool has_comment = strlen(reader->rest) < whole;
     const char *text = next_word(reader, NULL);
-    if (strlen(text) < TOKEN_LEAST)
+    if (strlen(text) < TOKEN_MIN)
         return refuse(reader, "a token needs %d characters or more: try \"openssl rand -hex 32\"",
-                      TOKEN_LEAST);
+                      TOKEN_MIN);
 
     struct token *token = calloc(1, sizeof *token);
     if (!token)

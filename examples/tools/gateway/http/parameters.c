@@ -4,13 +4,13 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { PATHS_MOST = 4 };
+enum { PATHS_MAX = 4 };
 
 struct parameter {
     const char *name, *synonym;
-    const char *if_repeated;           /* advice; NULL: the usual one */
-    const char *if_ignored;            /* advice; NULL: no warning */
-    const char *paths[PATHS_MOST + 1]; /* with if_ignored: the routes that read it */
+    const char *if_repeated;          /* advice; NULL: the usual one */
+    const char *if_ignored;           /* advice; NULL: no warning */
+    const char *paths[PATHS_MAX + 1]; /* with if_ignored: the routes that read it */
 };
 
 static const struct parameter parameters[] = {

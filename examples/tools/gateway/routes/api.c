@@ -11,7 +11,7 @@
 #include <string.h>
 #include <time.h>
 
-enum { LIMIT_MOST = 1000, ANSWER_MOST = 8 << 20 };
+enum { LIMIT_MAX = 1000, ANSWER_MAX = 8 << 20 };
 enum { BODY_FLAGS = JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL };
 
 void time_text(char *text, size_t room)
@@ -292,8 +292,8 @@ static bool read_search(struct request *request, struct search *search)
     request_parameter(request, "correlationId", search->correlation, sizeof search->correlation);
     if (request_parameter(request, "limit", limit, sizeof limit)) {
         search->limit = (int)strtol(limit, &end, 10);
-        if (end == limit || *end || search->limit < 1 || search->limit > LIMIT_MOST) {
-            request_refuse(request, 400, "limit must be a number from 1 to %d", LIMIT_MOST);
+        if (end == limit || *end || search->limit < 1 || search->limit > LIMIT_MAX) {
+            request_refuse(request, 400, "limit must be a number from 1 to %d", LIMIT_MAX);
             return false;
         }
     }
@@ -313,7 +313,7 @@ static bool read_search(struct request *request, struct search *search)
 static void print_events(FILE *out, const evbus_list *list, const evbus_config *config, int *count)
 {
     *count = 0;
-    while (*count < evbus_list_count(list) && ftell(out) < ANSWER_MOST) {
+    while (*count < evbus_list_count(list) && ftell(out) < ANSWER_MAX) {
         if (*count > 0)
             fputc(',', out);
         envelope_print(out, evbus_list_at(list, *count), config);

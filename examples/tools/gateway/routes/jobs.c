@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { TEXT_ROOM = 512, EVENTS_MOST = 10 };
+enum { TEXT_ROOM = 512, EVENTS_MAX = 10 };
 
 /* Takes the request from its job. NULL: the request has ended, or is refused now. */
 static struct request *request_of(const struct job *job)
@@ -43,7 +43,7 @@ static void on_events(struct job *job)
     json_t *rows = request ? json_array() : NULL;
     for (int i = 0; request && i < evbus_list_count(job->list); i++) {
         const evbus_event *event = evbus_list_at(job->list, i);
-        if (json_array_size(rows) < EVENTS_MOST &&
+        if (json_array_size(rows) < EVENTS_MAX &&
             access_covers(&request->pass.access, evbus_event_type(event)))
             json_array_append_new(rows, fleet_describe_event(event));
     }

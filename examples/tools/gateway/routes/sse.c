@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { RETRY_LEAST_MS = 1000, RETRY_SPREAD_MS = 2000 };
+enum { RETRY_MIN_MS = 1000, RETRY_SPREAD_MS = 2000 };
 
 /* By the standard, a client keeps an id without an event for its next connection. */
 static struct message *event_message(const struct gateway *gateway, const struct topic *topic,
@@ -198,7 +198,7 @@ bool sse_is_accepted(const struct request *request)
 void sse_postpone(struct request *request, const char *reason)
 {
     char retry[32];
-    snprintf(retry, sizeof retry, "retry: %ld\n", RETRY_LEAST_MS + random() % RETRY_SPREAD_MS);
+    snprintf(retry, sizeof retry, "retry: %ld\n", RETRY_MIN_MS + random() % RETRY_SPREAD_MS);
     request->type = "text/event-stream";
     request->ends = true; /* the next connection may reach another gateway */
     request_answer_take(request, 200, reason_message(retry, "closing", reason));

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { ROWS_MOST = 1000, BYTES_MOST = 8 << 20, ID_ROOM = 512 };
+enum { ROWS_MAX = 1000, BYTES_MOST = 8 << 20, ID_ROOM = 512 };
 
 struct trace {
     char id[ID_ROOM];
@@ -77,7 +77,7 @@ static char *query_of(const struct trace *trace, const char *start, const char *
     char *query = NULL;
     size_t length;
     FILE *out = open_memstream(&query, &length);
-    bool is_whole = out && fprintf(out, "%s limit=%d", start, ROWS_MOST) > 0 &&
+    bool is_whole = out && fprintf(out, "%s limit=%d", start, ROWS_MAX) > 0 &&
                     fleet_print_option(out, "correlation", trace->id) &&
                     fleet_print_option(out, "cursor", cursor);
     if (out && fclose(out) == 0 && is_whole)
@@ -136,13 +136,13 @@ static void on_jobs(struct job *job)
     json_t *jobs = json_object_get(page, "jobs");
     const char *cursor = json_string_value(json_object_get(page, "cursor"));
     size_t count = fleet_keep_covered(jobs, "type", &request->pass.access);
-    for (size_t i = 0; i < count && ++trace->jobs <= ROWS_MOST; i++)
+    for (size_t i = 0; i < count && ++trace->jobs <= ROWS_MAX; i++)
         flow_add_job(&trace->flow, json_array_get(jobs, i), true);
-    if (trace->jobs > ROWS_MOST)
+    if (trace->jobs > ROWS_MAX)
         json_object_set_new(trace->metadata, "truncated", json_true());
     if (!page)
         respond_without_jobs(request, trace, job->error ? job->reason : "out of memory");
-    else if (cursor && trace->jobs <= ROWS_MOST)
+    else if (cursor && trace->jobs <= ROWS_MAX)
         ask_jobs(request, trace, cursor);
     else
         respond(request, trace);
@@ -156,7 +156,7 @@ static void add_events(struct trace *trace, const evbus_list *list, const struct
     for (int i = count - 1; i >= 0; i--)
         if (access_covers(access, evbus_event_type(evbus_list_at(list, i))))
             flow_add_event(&trace->flow, evbus_list_at(list, i), NULL);
-    json_object_set_new(trace->metadata, "truncated", json_boolean(count == ROWS_MOST));
+    json_object_set_new(trace->metadata, "truncated", json_boolean(count == ROWS_MAX));
 }
 
 static void on_events(struct job *job)

@@ -2,10 +2,10 @@
 #include "redis/history/pacing.h"
 #include "harness/suite.h"
 
-enum { READERS_MOST = 40, THIN = 125000 }; /* bytes per second */
+enum { READERS_MAX = 40, THIN = 125000 }; /* bytes per second */
 enum { LEASE_MS = 10000 };
 
-static int64_t budgets[READERS_MOST];
+static int64_t budgets[READERS_MAX];
 
 /* For how long a command waits behind one page of each reader. */
 static int64_t delay_ms(int readers, int64_t rate)
@@ -26,7 +26,7 @@ static void read_pages(int readers, int64_t rate)
 
 static const struct {
     int readers, first_ms, steady_ms;
-} shares[] = {{1, 1100, 260}, {4, 2500, 300}, {READERS_MOST, 5000, 1500}};
+} shares[] = {{1, 1100, 260}, {4, 2500, 300}, {READERS_MAX, 5000, 1500}};
 
 START_TEST(readers_share_a_thin_link)
 {

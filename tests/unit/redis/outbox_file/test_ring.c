@@ -4,7 +4,7 @@
 #include <signal.h>
 #include <sys/resource.h>
 
-enum { ROOM = 16384, HEAD = EVB_RING_START, SIZE = 256, OVERHEAD = 56 + 1, MODEL_MOST = 8192 };
+enum { ROOM = 16384, HEAD = EVB_RING_START, SIZE = 256, OVERHEAD = 56 + 1, MODEL_MAX = 8192 };
 
 static struct evb_ring ring;
 
@@ -75,7 +75,7 @@ static struct entry {
     uint64_t seq, place;
     size_t size;
     struct evb_slot *slot;
-} model[MODEL_MOST];
+} model[MODEL_MAX];
 static size_t model_count, compared;
 
 static int compare_with_model(const struct evb_record *record, struct evb_slot *slot, void *user)
@@ -97,7 +97,7 @@ static int by_offset(const void *a, const void *b)
 
 static uint64_t largest_hole(uint64_t room)
 {
-    static struct entry sorted[MODEL_MOST];
+    static struct entry sorted[MODEL_MAX];
     uint64_t at = 0, largest = 0;
     for (size_t i = 0; i < model_count; i++)
         sorted[i] = (struct entry){.place = model[i].place % room, .size = model[i].size};
