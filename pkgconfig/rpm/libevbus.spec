@@ -1,5 +1,5 @@
 Name:           libevbus
-Version:        0.12.0
+Version:        0.13.0
 Release:        1%{?dist}
 Summary:        Event bus library with in-process and Redis delivery
 License:        MIT
@@ -94,6 +94,9 @@ rm %{buildroot}%{_libdir}/libevbus.a
 %{_mandir}/man5/*
 
 %changelog
+* Sun Jan 03 2027 The libevbus authors <packages@libevbus.invalid> - 0.13.0-1
+- New release
+
 * Sat Jan 02 2027 The libevbus authors <packages@libevbus.invalid> - 0.12.0-1
 - New release
 
