@@ -12,6 +12,7 @@
 #include <evbus.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #define REGISTRY_KEY "evbus:group:{0}"
 
@@ -485,6 +486,36 @@ START_TEST(outbox_file)
 }
 END_TEST
 
+/* Three processes of one version are killed in an outage. One of the other sends all their files. */
+START_TEST(outbox_directory)
+{
+    struct child writers[3], survivor, reader;
+    char path[150], settings[200];
+    snprintf(path, sizeof path, "%s/directory-%d", suite_folder(), _i);
+    snprintf(settings, sizeof settings, "outbox.file=%s outbox.bytes=1MiB", path);
+    ck_assert_int_eq(mkdir(path, 0700), 0);
+    setup(_i, false);
+    set_running(false);
+    for (int i = 0; i < 3; i++) {
+        member_start(&writers[i], first_kind);
+        tell(&writers[i], "offline");
+        tell(&writers[i], "open %s %s", address, settings);
+        tell(&writers[i], "publish task %d %d 0", 100 * i + 1, 100 * i + 100);
+    }
+    for (int i = 0; i < 3; i++)
+        child_kill(&writers[i]);
+
+    set_running(true);
+    start(&reader, "today", "");
+    tell(&reader, "sub task ok task from=all");
+    start(&survivor, second_kind, settings);
+    expect_once(&reader, NULL, "task", 1, 300);
+    finish(&survivor);
+    finish(&reader);
+    teardown();
+}
+END_TEST
+
 static int outbox_version(const char *path)
 {
     int version = 0;
@@ -937,5 +968,7 @@ int main(int argc, char **argv)
         add(suite, "job_displaced_by_a_dead_letter", job_displaced_by_a_dead_letter, 2);
     if (release_is_at_least("0.10.0"))
         add(suite, "stamps_in_a_sharded_cluster", stamps_in_a_sharded_cluster, 4);
+    if (release_is_at_least("0.12.0"))
+        add(suite, "outbox_directory", outbox_directory, 2);
     return suite_run(suite, argc, argv);
 }
