@@ -140,6 +140,21 @@ def without_lease(sub: Subscription) -> list[Span]:
             for at, change in changes if change == "lost" and at < sub.process.closing]
 
 
+def is_reread(run: Run, team: list[Subscription], previous: Call, call: Call) -> bool:
+    """evbus_leaders(7): the checkpoint was on another master, and a rollback removed its position.
+
+    The gap can follow the repeats, because the bus first waits for resent events. A leader that reports it also moves
+    the checkpoint back, so its successor repeats the events that it has not reached.
+    """
+    if call.sub.kind != "leader" or len(set(run.partitions.values())) <= 1:
+        return False
+    gaps = call.process.gaps + [gap for process in members(team) if process is not previous.process
+                                for gap in process.gaps if gap.at < call.begin]
+    return any(gap.cause == "rolled-back" and gap.pattern == call.sub.pattern
+               and gap.last - gap.first >= REREAD_SECONDS and previous.end < gap.at and gap.first < call.begin
+               for gap in gaps)
+
+
 def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call: Call) -> str:
     holder, replaced = previous.process, superseded(team, previous)
     if call.process is holder and replaced > call.begin:
@@ -149,11 +164,7 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
     if call.sub.kind == "durable" and call.sub.confirmed < previous.begin and overlaps(
             call.process.stalls + call.process.disconnections, call.begin - PREFETCH_SECONDS, call.begin):
         return ""  # A former holder finishes what it had received.
-    if call.sub.kind == "leader" and len(set(run.partitions.values())) > 1 and any(
-            gap.cause == "rolled-back" and gap.pattern == call.sub.pattern and gap.last - gap.first >= REREAD_SECONDS
-            and previous.end < gap.at and gap.first < call.begin for gap in call.process.gaps):
-        # evbus_leaders(7): the checkpoint was on another master, and a rollback removed its position. The gap can
-        # follow the repeats, because the bus first waits for resent events.
+    if is_reread(run, team, previous, call):
         return ""
     saveable, troubles = max(saveable_from(run, previous), held_until(team, previous)), troubles_of(run, holder)
     lapses = []
