@@ -374,6 +374,11 @@ static int unknown_fail(const char *what, const struct evb_option *table, const 
                         "%s \"workers\" is unknown; it is a setting of the bus, the number of "
                         "threads for deliver=workers; known options are%s",
                         what, known);
+    if (strcmp(shown, "concurrency") == 0 && strstr(known, " deliver"))
+        return evb_fail(EVBUS_EINVAL,
+                        "%s \"concurrency\" is unknown for a handler; to run it in parallel, use "
+                        "deliver=workers, whose number of threads is the setting workers",
+                        what);
     const char *nearest = evb_nearest(shown, names, count);
     if (nearest)
         return evb_fail(EVBUS_EINVAL, "%s \"%s\" is unknown; the nearest is \"%s\"", what, shown,

@@ -5,11 +5,27 @@
 #include <stdio.h>
 #include <string.h>
 
+/* The library's option " from=VALUE" is the tool's flag " --since VALUE". */
+static void name_flag(char *text, size_t size, const char *option)
+{
+    char rest[1024], *at = strstr(text, option);
+    if (!at)
+        return;
+    snprintf(rest, sizeof rest, "%s", at + strlen(" from="));
+    snprintf(at, size - (size_t)(at - text), " --since %s", rest);
+}
+
 static void log_line(int level, const char *line, void *user)
 {
     static const char *const names[] = {"", "error", "warning", "info", "debug"};
     (void)user;
-    cli_error("%s: %s", level >= 1 && level <= 4 ? names[level] : "log", line);
+    char text[2048];
+    snprintf(text, sizeof text, "%s", line);
+    if (strstr(line, " is new, and skips the jobs ")) {
+        name_flag(text, sizeof text, " from=now ");
+        name_flag(text, sizeof text, " from=all,");
+    }
+    cli_error("%s: %s", level >= 1 && level <= 4 ? names[level] : "log", text);
 }
 
 /* What the library logs is for -v; without it the commands say in their own words what matters. */

@@ -215,7 +215,8 @@ static int conclude(evbus_event *event, const struct evb_result *result)
         return evb_fail(EVBUS_ENOENT,
                         atomic_load(&hold->state) == TAKEN_BACK
                             ? "the event was returned to its group: another member gets it"
-                            : "the event has been settled already");
+                            : "the event has been settled already; without ack=explicit, a "
+                              "queue acknowledges it at the thread's next pull");
     keep_reason(hold, result->reason);
     hold->permanent = result->permanent;
     return post(hold, result->answer, result->delay_ms, event)

@@ -315,6 +315,15 @@ static void find_user(struct trial *trial)
     freeReplyObject(name);
 }
 
+/* Valkey can limit a user to some databases, and judges each command by the selected one. A refusal
+ * is reported with the other permissions. */
+static void select_database(struct doctor *doctor)
+{
+    const char *number = doctor_text(doctor, "redis.db");
+    if (atoi(number) != 0)
+        freeReplyObject(WIRE_ASK(&doctor->wire, "SELECT", number));
+}
+
 static void name_things(struct trial *trial)
 {
     unsigned long long mark = 0;
@@ -467,6 +476,7 @@ void doctor_rights(struct doctor *doctor)
     if (!trial)
         return;
     trial->doctor = doctor;
+    select_database(doctor);
     find_user(trial);
     name_things(trial);
     try_scripts(trial);
