@@ -16,6 +16,13 @@ evbus_sub *must_subscribe(evbus *bus, const char *pattern, const char *options, 
     return must_confirm(bus_subscribe(bus, pattern, options, fn, user));
 }
 
+evbus_event *must_take(evbus_queue *queue)
+{
+    evbus_event *event = NULL;
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+    return event;
+}
+
 void must_ack(evbus_event *event)
 {
     ck_assert_int_eq(evbus_event_ack(event), 0);

@@ -5,6 +5,7 @@
  */
 #ifndef HARNESS_UNTIL_H
 #define HARNESS_UNTIL_H
+#include "harness/log.h"
 #include <evbus.h>
 #include <stdatomic.h>
 #include <stdbool.h>
@@ -20,6 +21,11 @@ struct wait { /* struct wait w = wait_for(5000); while (!condition && wait_more(
 };
 struct wait wait_for(int ms);
 bool wait_more(struct wait *wait); /* a moment later: true, or false when the time is up */
+
+/* Polls the condition, and ends the test after SOON (soon.h). */
+#define EXPECT_SOON(condition)                                                                     \
+    for (struct wait soon = wait_for(SOON); !(condition);)                                         \
+    ck_assert_msg(wait_more(&soon), "never true: %s%s", #condition, log_tail())
 
 bool until(bool (*condition)(void *arg), void *arg, int ms);
 bool until_count(atomic_int *count, int at_least, int ms);

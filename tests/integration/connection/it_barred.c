@@ -12,19 +12,11 @@ static const char *const commands[][2] = {
     {"TIME", "UNWATCH"}, {"HMGET", "WATCH"}, {"XADD", "WATCH"}, {"XGROUP", "WATCH"}};
 
 static char expected[80];
-static atomic_int lines;
-
-static void count_line(int level, const char *line, void *user)
-{
-    (void)user;
-    if (level == EVBUS_LOG_WARNING && strstr(line, expected))
-        atomic_fetch_add(&lines, 1);
-}
 
 static bool is_logged(void *unused)
 {
     (void)unused;
-    return atomic_load(&lines) > 0;
+    return log_warnings(expected) > 0;
 }
 
 START_TEST(log_and_health_name_the_command)
@@ -35,10 +27,10 @@ START_TEST(log_and_health_name_the_command)
     snprintf(text, sizeof text, "rename-command %s \"\"\nrename-command %s %s", command,
              commands[_i][1], command);
     snprintf(expected, sizeof expected, "does not allow %s in scripts", command);
-    atomic_store(&lines, 0);
+    log_clear();
     struct server *server = server_plan(false, text);
     evbus *bus = server_bus(server, "reconnect.backoff.max", "50ms", NULL);
-    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_line, NULL), 0);
+    log_watch(bus);
     server_run(server);
     expect_connected(bus, SOON);
     bus_subscribe(bus, "job", "group=g", handle_count, &handled);

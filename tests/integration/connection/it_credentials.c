@@ -14,19 +14,10 @@
 
 static struct server *server;
 static evbus *bus;
-static atomic_int fallbacks, explained_refusals;
-
-static void on_log(int level, const char *line, void *user)
-{
-    (void)level;
-    (void)user;
-    atomic_fetch_add(&fallbacks, strstr(line, ": the previous ") != NULL);
-    atomic_fetch_add(&explained_refusals, strstr(line, "cannot be reread") != NULL);
-}
 
 static void begin(void)
 {
-    evbus_set_log(NULL, EVBUS_LOG_WARNING, on_log, NULL);
+    log_watch(NULL);
     ck_assert_int_eq(chdir(suite_folder()), 0);
 }
 
@@ -89,16 +80,16 @@ START_TEST(unreadable_password_file)
     bus_subscribe(bus, "job", "group=g", handle_count, &jobs); /* opens a third connection */
     bus_publish(bus, "job", "{}");
     expect_count(&jobs, 1, SOON);
-    ck_assert_int_eq(atomic_load(&fallbacks), 1);
+    ck_assert_int_eq(log_count(": the previous "), 1);
 
     require_password("second");
     disconnect();
-    expect_count(&explained_refusals, 1, SOON);
+    EXPECT_SOON(log_count("cannot be reread") >= 1);
     write_password("second\n");
     expect_stat(bus, "connects", 3, SOON);
     write_password("");
     expect_reconnect();
-    expect_count(&fallbacks, 2, SOON);
+    EXPECT_SOON(log_count(": the previous ") >= 2);
     end();
 }
 END_TEST
@@ -126,7 +117,7 @@ START_TEST(password_from_a_pipe)
     write_password("an unrelated file that gets the descriptor's number");
     ck_assert_int_eq(dup2(open("password", O_RDONLY | O_CLOEXEC), ends[0]), ends[0]);
     expect_reconnect();
-    ck_assert_int_eq(atomic_load(&fallbacks), 1);
+    ck_assert_int_eq(log_count(": the previous "), 1);
     end();
 }
 END_TEST
@@ -231,10 +222,10 @@ START_TEST(default_bundle_changes_and_vanishes)
     setenv("SSL_CERT_FILE", ca.cert, 1);
     open_with_trust("tls.ca.file", "");
     expect_new_ca_is_trusted(NULL);
-    atomic_store(&fallbacks, 0);
+    log_clear();
     ck_assert_int_eq(remove(ca.cert), 0);
     expect_reconnect();
-    expect_count(&fallbacks, 1, SOON);
+    EXPECT_SOON(log_count(": the previous ") >= 1);
     end();
 }
 END_TEST
@@ -261,7 +252,7 @@ START_TEST(ca_changes_while_the_key_is_unreadable)
     open_with_trust("tls.ca.file", ca.cert);
     ck_assert_int_eq(remove(client.key), 0);
     expect_new_ca_is_trusted(NULL);
-    expect_count(&fallbacks, 1, SOON);
+    EXPECT_SOON(log_count(": the previous ") >= 1);
     end();
 }
 END_TEST

@@ -1,5 +1,6 @@
 /* it_denied.c - a command that Redis refuses is retried with backoff, and the refusal is named. */
 #include "base/list.h"
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/soon.h"
@@ -76,7 +77,7 @@ START_TEST(refused_wait_backs_off_and_is_named)
     expect_connected(bus, SOON);
     bus_publish(bus, "t", "{}");
     expect_backoff(server, "WAIT");
-    ck_assert_msg(flush_says(bus, waits[_i].remedy), "%s", evbus_last_error());
+    must(flush_says(bus, waits[_i].remedy));
     char *health = evbus_health_json(bus);
     ck_assert_msg(strstr(health, waits[_i].remedy), "%s", health);
     free(health);
@@ -121,7 +122,7 @@ START_TEST(granted_wait_acknowledges_the_backlog)
     evbus *bus = bus_of_user(master, "1");
     expect_connected(bus, SOON);
     bus_publish(bus, "t", "{}");
-    ck_assert_msg(flush_says(bus, "+wait"), "%s", evbus_last_error());
+    must(flush_says(bus, "+wait"));
     set_rule(master, "+wait");
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
     ck_assert(until(has_no_error, bus, SOON));
@@ -146,7 +147,7 @@ START_TEST(flush_names_a_transient_refusal)
     expect_connected(bus, SOON);
     ck_assert_int_eq(server_command(server, "CONFIG SET %s %s", setting, conditions[_i].value), 0);
     bus_publish(bus, "t", "{}");
-    ck_assert_msg(flush_says(bus, conditions[_i].code), "%s", evbus_last_error());
+    must(flush_says(bus, conditions[_i].code));
     ck_assert_msg(strstr(evbus_last_error(), setting), "%s", evbus_last_error());
     expect_backoff(server, setting);
     ck_assert_int_eq(server_command(server, "CONFIG SET %s %s", setting, conditions[_i].normal), 0);

@@ -1,4 +1,5 @@
 /* it_first_calls.c - what a program does right after opening a bus works without further steps. */
+#include "harness/must.h"
 #include "fixtures/acl.h"
 
 enum { CALLS = 4 };
@@ -33,7 +34,7 @@ static void open_on_stopped_server(void)
 static void await_loop(void)
 {
     evbus_list *list = evbus_history(bus, "source=local", suite_patience(SOON));
-    ck_assert_msg(list != NULL, "%s", evbus_last_error());
+    must(list != NULL);
     evbus_list_free(list);
 }
 
@@ -155,7 +156,7 @@ START_TEST(open_url_applies_url_and_settings)
     snprintf(settings, sizeof settings, " key.prefix=shop: history.exclude='a.> b.>' %s",
              server->others[0] ? "cluster.sharding=no" : "");
     bus = evbus_open_url(server->others[0] ? server->url : url, settings);
-    ck_assert_msg(bus != NULL, "%s", evbus_last_error());
+    must(bus != NULL);
     bus_publish(bus, "b.x", "1");
     bus_publish(bus, "c.x", "1");
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
@@ -201,7 +202,7 @@ static void expect_name(const char *file, const char *settings, const char *name
 {
     evbus *opened = evbus_open_env(file, settings);
     evbus_event *event = evbus_event_new("t");
-    ck_assert_msg(evbus_publish_event(opened, event, 0) >= 0, "%s", evbus_last_error());
+    must(evbus_publish_event(opened, event, 0) >= 0);
     ck_assert_str_eq(evbus_event_source(event), name);
     evbus_event_unref(event);
     evbus_free(opened);

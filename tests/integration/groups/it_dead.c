@@ -219,7 +219,7 @@ static void *put_all_back(void *user)
     struct clerk *me = user;
     for (int i = 0; i < evbus_list_count(me->letters); i++) {
         int rc = evbus_dead_retry(me->bus, evbus_list_at(me->letters, i), suite_patience(SOON));
-        ck_assert_msg(rc >= 0, "%s", evbus_last_error());
+        must(rc >= 0);
         me->done += rc;
     }
     return NULL;
@@ -331,7 +331,7 @@ END_TEST
 static json_t *group_at(evbus *of, const char *pattern, size_t count, size_t index)
 {
     char *text = evbus_groups_json(of, pattern, suite_patience(SOON));
-    ck_assert_msg(text != NULL, "%s", evbus_last_error());
+    must(text != NULL);
     json_t *all = json_loads(text, 0, NULL);
     ck_assert_msg(json_array_size(all) == count, "%s", text);
     json_t *group = json_incref(json_array_get(all, index));
@@ -454,7 +454,7 @@ static evbus_event *answer_of(evbus_queue *queue, int asked)
 {
     evbus_event *answer = NULL;
     int64_t tag = 0;
-    ck_assert_msg(asked == 0, "%s", evbus_last_error());
+    must(asked == 0);
     ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &answer, &tag), 1);
     ck_assert_int_eq(tag, 7);
     return answer;

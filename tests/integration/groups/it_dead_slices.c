@@ -1,4 +1,5 @@
 /* it_dead_slices.c - retrying and dropping more dead letters than one query can return. */
+#include "harness/must.h"
 #include "fixtures/gateway.h"
 #include <jansson.h>
 
@@ -19,7 +20,7 @@ static int fail_in_order(evbus_sub *sub, evbus_event *event, void *user)
 static json_int_t count_letters(void)
 {
     char *text = evbus_groups_json(bus, NULL, WAIT_MS);
-    ck_assert_msg(text, "%s", evbus_last_error());
+    must(text);
     json_t *groups = json_loads(text, 0, NULL);
     json_int_t count = json_integer_value(json_object_get(json_array_get(groups, 0), "dead"));
     json_decref(groups);
@@ -60,7 +61,7 @@ START_TEST(slices_return_each_letter_once)
     make_letters(1);
     for (int count = 1; count > 0;) {
         evbus_list *slice = evbus_history(bus, query, WAIT_MS);
-        ck_assert_msg(slice, "%s", evbus_last_error());
+        must(slice);
         count = evbus_list_count(slice);
         for (int i = count - 1; i >= 0; i--)
             ck_assert_int_eq(atoi(evbus_event_data(evbus_list_at(slice, i), NULL) + 1), next++);

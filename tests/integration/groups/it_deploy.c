@@ -1,4 +1,5 @@
 /* it_deploy.c - groups and leaders whose options change between deploys, on real servers. */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -13,7 +14,7 @@ static atomic_int handled;
 static evbus_sub *subscribe(evbus *bus, const char *pattern, const char *options)
 {
     evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_count, &handled);
-    ck_assert_msg(evbus_sub_wait(sub, WAIT) == 0, "%s", evbus_last_error());
+    must(evbus_sub_wait(sub, WAIT) == 0);
     return sub;
 }
 
@@ -78,26 +79,18 @@ START_TEST(a_leader_that_returns_to_a_wider_pattern_handles_what_was_left)
 END_TEST
 
 static const char *_Atomic expected;
-static atomic_int warnings;
-
-static void on_log(int level, const char *line, void *user)
-{
-    (void)user;
-    if (level == EVBUS_LOG_WARNING && strstr(line, expected))
-        atomic_fetch_add(&warnings, 1);
-}
 
 static void begin(const char *warning)
 {
     server = server_start(NULL);
     expected = warning;
-    atomic_store(&warnings, 0);
+    log_clear();
     atomic_store(&handled, 0);
 }
 
 static evbus *watch(evbus *bus)
 {
-    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
+    log_watch(bus);
     expect_connected(bus, SOON);
     return bus;
 }
@@ -112,16 +105,16 @@ START_TEST(overlapping_groups_of_one_name_are_reported)
     subscribe(bus, "order.>", "group=gg");
     subscribe(bus, "order.a.b", "group=g");
     subscribe(bus, "order.dead", "group=g");
-    ck_assert_int_eq(atomic_load(&warnings), 0);
+    ck_assert_int_eq(log_warnings(expected), 0);
     subscribe(bus, "*.paid", "group=g");
-    expect_count(&warnings, 1, SOON);
+    EXPECT_SOON(log_warnings(expected) >= 1);
     subscribe(bus, "order.new", "group=g");
-    expect_count(&warnings, 2, SOON);
+    EXPECT_SOON(log_warnings(expected) >= 2);
     ck_assert_int_eq(evbus_group_delete(bus, "order.*", "g", WAIT), 0);
     stop(bus);
     bus = watch(server_bus(server, NULL));
     subscribe(bus, "order.new", "group=g");
-    ck_assert_int_eq(atomic_load(&warnings), 2);
+    ck_assert_int_eq(log_warnings(expected), 2);
     stop(bus);
     server_free(server);
 }
@@ -139,7 +132,7 @@ START_TEST(a_changed_key_is_reported_if_there_is_a_backlog)
     subscribe(bus, "order.*",
               _i == 0 ? "group=g deliver=workers key=all" : "group=g deliver=workers key=attr:k");
     stop(bus);
-    ck_assert_int_eq(atomic_load(&warnings), _i == 2);
+    ck_assert_int_eq(log_warnings(expected), _i == 2);
     server_free(server);
 }
 END_TEST
@@ -157,9 +150,9 @@ START_TEST(different_reclaim_times_of_running_members_are_reported)
     begin("the same group.reclaim");
     stop(open_member("1m"));
     evbus *first = open_member("2m");
-    ck_assert_int_eq(atomic_load(&warnings), 0);
+    ck_assert_int_eq(log_warnings(expected), 0);
     evbus *second = open_member("3m");
-    expect_count(&warnings, 2, SOON);
+    EXPECT_SOON(log_warnings(expected) >= 2);
     stop(first);
     stop(second);
     server_free(server);

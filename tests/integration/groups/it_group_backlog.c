@@ -447,7 +447,7 @@ static void publish_with_attr(evbus *bus, int group, const char *name, const cha
     ck_assert_msg(event, "%s: %s", json, evbus_last_error());
     if (*value == ' ') /* only this keeps the white space */
         ck_assert_int_eq(evbus_event_set_attr_json(event, name, value), 0);
-    ck_assert_msg(evbus_publish_event(bus, event, 0) > 0, "%s", evbus_last_error());
+    must(evbus_publish_event(bus, event, 0) > 0);
     evbus_event_unref(event);
 }
 

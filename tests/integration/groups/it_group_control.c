@@ -1,5 +1,6 @@
 /* it_group_control.c - pausing, purging, deleting and limiting groups, and listing, running and
  * removing their jobs, on real servers. */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/program.h"
@@ -46,7 +47,7 @@ static void join(int kind)
     bus_subscribe(worker, "evbus.gap", NULL, handle_count, &gaps);
     queue = evbus_queue_open(worker, "size=4");
     member = evbus_queue_subscribe(queue, type, kinds[kind].options, 0);
-    ck_assert_msg(evbus_sub_wait(member, WAIT) == 0, "%s", evbus_last_error());
+    must(evbus_sub_wait(member, WAIT) == 0);
 }
 
 static void leave(void)
@@ -101,13 +102,6 @@ static int publish(int first, int count)
     return evbus_flush(admin, WAIT);
 }
 
-static evbus_event *next(void)
-{
-    evbus_event *event = NULL;
-    ck_assert_int_eq(evbus_queue_next(queue, WAIT, &event, NULL), 1);
-    return event;
-}
-
 static long finish(evbus_event *event)
 {
     long number = strtol(evbus_event_data(event, NULL), NULL, 10);
@@ -119,7 +113,7 @@ static long finish(evbus_event *event)
 static long long field(const char *name)
 {
     char *text = evbus_groups_json(admin, NULL, WAIT);
-    ck_assert_msg(text != NULL, "%s", evbus_last_error());
+    must(text != NULL);
     json_t *groups = json_loads(text, 0, NULL);
     json_t *value = json_object_get(json_array_get(groups, 0), name);
     long long number = value ? json_integer_value(value) + json_is_true(value) : -1;
@@ -146,7 +140,7 @@ START_TEST(pause_returns_prefetched_jobs_and_survives_a_restart)
     begin(_i);
     ck_assert_int_eq(publish(0, 3), 0);
     expect_field("in_hand", 3);
-    evbus_event *running = next();
+    evbus_event *running = must_take(queue);
     ck_assert_int_eq(evbus_group_pause(admin, type, "g", WAIT), 1);
     ck_assert_int_eq(evbus_group_pause(admin, type, "g", WAIT), 0);
     ck_assert_int_eq(field("paused"), 1);
@@ -163,7 +157,7 @@ START_TEST(pause_returns_prefetched_jobs_and_survives_a_restart)
     ck_assert_int_eq(field("paused"), 0);
     int seen = 0;
     for (int i = 0; i < 5; i++) {
-        event = next();
+        event = must_take(queue);
         ck_assert_int_eq(evbus_event_attempt(event), 1);
         seen |= 1 << finish(event);
     }
@@ -178,7 +172,7 @@ START_TEST(retried_letters_go_ahead_of_waiting_jobs)
     begin(1);
     for (int number = 0; number <= 3; number += 3) {
         ck_assert_int_eq(publish(number, 1), 0);
-        evbus_event *event = next();
+        evbus_event *event = must_take(queue);
         ck_assert_int_eq(evbus_event_reject(event, "bad input"), 0);
         evbus_event_unref(event);
     }
@@ -194,7 +188,7 @@ START_TEST(retried_letters_go_ahead_of_waiting_jobs)
     join(1);
     static const long order[] = {5, 7, 0, 8, 3, 6, 9};
     for (size_t i = 0; i < sizeof order / sizeof order[0]; i++) {
-        evbus_event *event = next();
+        evbus_event *event = must_take(queue);
         ck_assert_int_eq(evbus_event_attempt(event), 1);
         ck_assert_int_eq(finish(event), order[i]);
     }
@@ -234,13 +228,12 @@ START_TEST(purge_spares_jobs_in_flight_and_frees_keys)
 {
     begin(_i);
     ck_assert_int_eq(publish(0, 2), 0);
-    evbus_event *running = next(), *failed = next();
+    evbus_event *running = must_take(queue), *failed = must_take(queue);
     ck_assert_int_eq(evbus_event_nack(failed, 600000), 0);
     evbus_event_unref(failed);
     ck_assert_int_eq(publish(2, 1500), 0);
     /* Otherwise the figure below could date from before the member's next read. */
-    for (struct wait w = wait_for(SOON); evbus_queue_stat(queue, "queued") == 0;)
-        ck_assert(wait_more(&w));
+    EXPECT_SOON(evbus_queue_stat(queue, "queued") != 0);
     ck_assert_int_eq(evbus_group_pause(admin, type, "g", WAIT), 1);
     expect_field("in_hand", 1);
     ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 1501);
@@ -251,7 +244,7 @@ START_TEST(purge_spares_jobs_in_flight_and_frees_keys)
     ck_assert_int_eq(publish(3000, 3), 0);
     finish(running);
     for (int i = 0; i < 3; i++)
-        ck_assert_int_ge(finish(next()), 3000);
+        ck_assert_int_ge(finish(must_take(queue)), 3000);
     end();
 }
 END_TEST
@@ -262,16 +255,16 @@ START_TEST(purge_removes_prefetched_jobs)
     begin(_i);
     ck_assert_int_eq(publish(0, 3), 0);
     expect_field("in_hand", 3);
-    evbus_event *running = next();
+    evbus_event *running = must_take(queue);
     ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 0);
     expect_field("in_hand", 1);
     ck_assert_int_eq(field("waiting"), 0);
     ck_assert_int_eq(evbus_event_nack(running, 0), 0);
     evbus_event_unref(running);
-    ck_assert_int_eq(finish(next()), 0);
+    ck_assert_int_eq(finish(must_take(queue)), 0);
     ck_assert_int_eq(publish(30, 3), 0);
     for (int i = 0; i < 3; i++)
-        ck_assert_int_ge(finish(next()), 30);
+        ck_assert_int_ge(finish(must_take(queue)), 30);
     end();
 }
 END_TEST
@@ -346,7 +339,7 @@ START_TEST(purge_removes_the_jobs_of_a_dead_member)
     join(_i);
     ck_assert_int_eq(publish(30, 3), 0);
     for (int i = 0; i < 3; i++)
-        ck_assert_int_ge(finish(next()), 30);
+        ck_assert_int_ge(finish(must_take(queue)), 30);
     end();
 }
 END_TEST
@@ -367,12 +360,11 @@ START_TEST(takeover_removes_purged_jobs)
     queue = evbus_queue_open(worker, "size=4");
     member = evbus_queue_subscribe(queue, type, kinds[_i].options, 0);
     for (int seen = 0; seen != 7;) {
-        long number = finish(next());
+        long number = finish(must_take(queue));
         ck_assert_int_ge(number, 30);
         seen |= 1 << (number - 30);
     }
-    for (struct wait w = wait_for(SOON); has_purge_mark();)
-        ck_assert(wait_more(&w));
+    EXPECT_SOON(!has_purge_mark());
     expect_field("in_hand", 0);
     expect_field("waiting", 0);
     end();
@@ -385,7 +377,7 @@ START_TEST(heartbeat_reports_a_missed_purge)
     begin(_i);
     ck_assert_int_eq(publish(0, 3), 0);
     expect_field("in_hand", 3);
-    evbus_event *running = next();
+    evbus_event *running = must_take(queue);
     server_command(server, "ACL SETUSER default -publish");
     ck_assert_int_eq(evbus_group_purge(admin, type, "g", WAIT), 0);
     server_command(server, "ACL SETUSER default +publish");
@@ -395,7 +387,7 @@ START_TEST(heartbeat_reports_a_missed_purge)
     finish(running);
     ck_assert_int_eq(publish(30, 3), 0);
     for (int i = 0; i < 3; i++)
-        ck_assert_int_ge(finish(next()), 30);
+        ck_assert_int_ge(finish(must_take(queue)), 30);
     end();
 }
 END_TEST
@@ -420,7 +412,7 @@ START_TEST(delete_refuses_live_members_and_leaves_no_keys)
     }
     join(_i);
     ck_assert_int_eq(publish(20, 8), 0);
-    ck_assert_int_eq(finish(next()), 20);
+    ck_assert_int_eq(finish(must_take(queue)), 20);
     end();
 }
 END_TEST
@@ -482,7 +474,7 @@ START_TEST(limit_admits_the_follow_ups_of_jobs)
     for (int i = 0; i < 3; i++)
         bus_publish(admin, "step.one", "0");
     expect_count(&handled, 3, SOON);
-    ck_assert_msg(evbus_flush(admin, WAIT) == 0, "%s", evbus_last_error());
+    must(evbus_flush(admin, WAIT) == 0);
     bus_publish(admin, "step.two", "0");
     ck_assert_int_eq(evbus_queue_next(steps, WAIT, &event, NULL), 1);
     ck_assert_int_eq(publish(0, 2), 0);
@@ -639,7 +631,7 @@ static void publish_job(const char *id, const char *key, int64_t delay_ms)
 
 static void ack_next(const char *id)
 {
-    evbus_event *event = next();
+    evbus_event *event = must_take(queue);
     ck_assert_str_eq(evbus_event_id(event), id);
     ck_assert_int_eq(evbus_event_ack(event), 0);
     evbus_event_unref(event);
@@ -658,7 +650,7 @@ START_TEST(one_job_is_followed_through_all_states)
     ck_assert_int_eq(evbus_job_remove(admin, column("id=later", "ref"), WAIT), 1);
     ck_assert_int_eq(evbus_job_run(admin, column("state=scheduled", "ref"), WAIT), 1);
 
-    evbus_event *event = next();
+    evbus_event *event = must_take(queue);
     expect_column("id='it''s'", "state", "in_flight ");
     ck_assert_str_ne(column("state=in_flight", "holder"), "null ");
     snprintf(ref, sizeof ref, "%s", column("", "ref"));
@@ -672,7 +664,7 @@ START_TEST(one_job_is_followed_through_all_states)
     expect_column("", "attempts", "1 ");
     ck_assert_int_eq(evbus_job_run(admin, ref, WAIT), 1);
     ck_assert_int_eq(evbus_job_run(admin, ref, WAIT), 0);
-    event = next();
+    event = must_take(queue);
     expect_column("", "attempts", "2 ");
     expect_column("", "reason", "card declined ");
     ck_assert_int_eq(evbus_event_reject(event, "no such card"), 0);
@@ -706,9 +698,9 @@ START_TEST(a_scheduled_event_that_is_run_early_changes_its_node)
     }
     ck_assert_int_eq(evbus_flush(admin, WAIT), 0);
     ck_assert_int_eq(evbus_job_run(admin, column("id=second", "ref"), WAIT), 1);
-    evbus_event *second = next();
+    evbus_event *second = must_take(queue);
     ck_assert_int_eq(evbus_job_run(admin, column("id=first", "ref"), WAIT), 1);
-    evbus_event *first = next();
+    evbus_event *first = must_take(queue);
     ck_assert_str_ne(evbus_event_node(first), evbus_event_node(second));
     evbus_event_unref(first);
     evbus_event_unref(second);
@@ -755,7 +747,7 @@ START_TEST(removing_jobs_keeps_the_order_and_the_figures)
     ck_assert_int_eq(field("waiting"), 3);
 
     join(_i);
-    evbus_event *event = next();
+    evbus_event *event = must_take(queue);
     ck_assert_int_eq(evbus_event_fail(event, HOUR_MS, "declined"), 0);
     evbus_event_unref(event);
     expect_column("state=retrying", "id", "b ");
@@ -824,7 +816,7 @@ static json_t *page_with_first_job(void)
     char options[400] = "state=waiting limit=1";
     for (;;) {
         char *text = evbus_jobs_json(admin, options, WAIT);
-        ck_assert_msg(text != NULL, "%s", evbus_last_error());
+        must(text != NULL);
         json_t *page = json_loads(text, 0, NULL);
         evbus_string_free(text);
         const char *cursor = json_string_value(json_object_get(page, "cursor"));

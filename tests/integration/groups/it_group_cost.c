@@ -174,8 +174,7 @@ START_TEST(a_recent_pass_does_not_delay_events_without_fan_out)
     bus_end(limited);
     ck_assert_int_eq(server_command(server, "XLEN " STREAM), 0);
     beat(bus);
-    for (struct wait wait = wait_for(SOON); server_command(server, "XLEN " STREAM) != 1;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(server_command(server, "XLEN " STREAM) == 1);
     bus_end(bus);
     server_free(server);
 }

@@ -260,29 +260,16 @@ END_TEST
 
 /* ---- conflicts ---- */
 
-static atomic_int key_warnings, name_warnings;
-
-static void on_log(int level, const char *line, void *user)
-{
-    (void)user;
-    if (level == EVBUS_LOG_WARNING && strstr(line, "the same key"))
-        atomic_fetch_add(&key_warnings, 1);
-    if (level == EVBUS_LOG_WARNING && strstr(line, "its own group.consumer"))
-        atomic_fetch_add(&name_warnings, 1);
-}
+#define SAME_KEY  "the same key"
+#define SAME_NAME "its own group.consumer"
 
 static evbus *open_member(const char *consumer, const char *options)
 {
     static atomic_int handled;
     evbus *opened = open_with("group.consumer", consumer);
-    evbus_set_log(opened, EVBUS_LOG_WARNING, on_log, NULL);
+    log_watch(opened);
     must_subscribe(opened, "job.*", options, handle_count, &handled);
     return opened;
-}
-
-static bool has_key(void *key)
-{
-    return server_command(server, "EXISTS %s", key) == 1;
 }
 
 /* Waits until the member of this name has sent two more heartbeats. */
@@ -291,10 +278,10 @@ static void await_heartbeats(const char *consumer)
     char key[100];
     snprintf(key, sizeof key, "evbus:consumer:{0}:g:evbus:events:job.*:%s", consumer);
     for (int i = 0; i < 2; i++) {
-        ck_assert(until(has_key, key, SOON));
+        EXPECT_SOON(server_command(server, "EXISTS %s", key) == 1);
         server_command(server, "DEL %s", key);
     }
-    ck_assert(until(has_key, key, SOON));
+    EXPECT_SOON(server_command(server, "EXISTS %s", key) == 1);
 }
 
 START_TEST(conflicts_are_reported_and_restarts_are_not)
@@ -304,12 +291,12 @@ START_TEST(conflicts_are_reported_and_restarts_are_not)
     bus = open_member("a", "group=g deliver=workers key=attr:k");
     other = open_member("b", "group=g deliver=workers key=attr:k");
     await_heartbeats("b");
-    ck_assert_int_eq(atomic_load(&key_warnings) + atomic_load(&name_warnings), 0);
+    ck_assert_int_eq(log_warnings(SAME_KEY) + log_warnings(SAME_NAME), 0);
     bus_end(other);
     other = open_member(_i ? "a" : "b", _i ? "group=g deliver=workers key=attr:k"
                                            : "group=g deliver=workers key=none");
-    expect_count(_i ? &name_warnings : &key_warnings, 2, SOON);
-    ck_assert_int_eq(atomic_load(_i ? &key_warnings : &name_warnings), 0);
+    EXPECT_SOON(log_warnings(_i ? SAME_NAME : SAME_KEY) >= 2);
+    ck_assert_int_eq(log_warnings(_i ? SAME_KEY : SAME_NAME), 0);
     end();
 }
 END_TEST

@@ -225,8 +225,7 @@ START_TEST(gap_covers_the_lost_jobs)
     char *entry = server_text(server, "XRANGE " STREAM " - +");
     long long stored_ms = atoll(entry);
     free(entry);
-    for (struct wait wait = wait_for(SOON); metric(bus, "oldest_age_seconds") < 1;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(metric(bus, "oldest_age_seconds") >= 1);
     if (_i) {
         server_command(server, "DEL " STREAM);
     } else {
@@ -323,8 +322,7 @@ START_TEST(any_bus_records_that_it_is_connected)
     create_group("job", "group=g");
     server_command(server, "HSET " REGISTRY " (seen) %lld", now_ms - 61000);
     evbus *bus = open_bus("50ms", "");
-    for (struct wait wait = wait_for(SOON); registry_number("(seen)") < now_ms;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(registry_number("(seen)") >= now_ms);
     end(bus);
 }
 END_TEST
@@ -367,20 +365,13 @@ START_TEST(time_of_a_loss_is_stored)
     join(bus, "job", "group=g");
     ck_assert_int_eq(lost_at(bus), 0);
     server_command(server, _i ? "DEL " STREAM " " REGISTRY : "DEL " STREAM);
-    for (struct wait wait = wait_for(SOON); metric(bus, "last_loss_timestamp_seconds") < before;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(metric(bus, "last_loss_timestamp_seconds") >= before);
     bus_end(bus);
     bus = open_bus("50ms", "");
     ck_assert_int_ge(lost_at(bus), before);
     end(bus);
 }
 END_TEST
-
-static void count_warning(int level, const char *line, void *count)
-{
-    if (level == EVBUS_LOG_WARNING && strstr(line, "maxmemory-policy"))
-        atomic_fetch_add((atomic_int *)count, 1);
-}
 
 /* In round 0 the policy has no effect. */
 START_TEST(eviction_policy_is_reported_once)
@@ -389,16 +380,15 @@ START_TEST(eviction_policy_is_reported_once)
                                              {"group=g", "group=h"},
                                              {"durable=g", "durable=h"},
                                              {"leader=g", "leader=h"}};
-    atomic_int warnings = 0;
     begin("maxmemory-policy allkeys-lru");
     server_command(server, "CONFIG SET maxmemory %s", _i ? "1gb" : "0");
     evbus *bus = open_bus("50ms", "");
-    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, &warnings);
+    log_watch(bus);
     join(bus, "job", options[_i][0]);
     join(bus, "job", options[_i][1]);
-    expect_count(&warnings, _i > 0, SOON);
+    EXPECT_SOON(log_warnings("maxmemory-policy") >= (_i > 0));
     end(bus);
-    ck_assert_int_eq(warnings, _i > 0);
+    ck_assert_int_eq(log_warnings("maxmemory-policy"), _i > 0);
 }
 END_TEST
 
@@ -441,8 +431,7 @@ START_TEST(checkpoint_outlives_the_history)
     age_key(key, 300);
     expect_in_names(bus, "[]");
     join(bus, "job", option);
-    for (struct wait wait = wait_for(SOON); handled < 2;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(handled >= 2);
     end(bus);
 }
 END_TEST
@@ -534,9 +523,7 @@ START_TEST(idle_groups_share_calls_but_not_errors)
     ck_assert_int_eq(server_command(server, _i ? "ACL SETUSER app resetkeys ~*[^Z]"
                                                : "SET " REGISTRY ":g:evbus:events:job.*.Z x"),
                      0);
-    for (struct wait wait = wait_for(SOON);
-         evbus_sub_wait(subs[0], 0) != (_i ? EVBUS_EDENIED : EVBUS_EREMOTE);)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(evbus_sub_wait(subs[0], 0) == (_i ? EVBUS_EDENIED : EVBUS_EREMOTE));
     ck_assert_msg(strstr(evbus_last_error(), _i ? "NOPERM" : "WRONGTYPE"), "%s",
                   evbus_last_error());
     expect_heartbeat(bus, 2222);

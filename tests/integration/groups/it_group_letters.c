@@ -73,7 +73,7 @@ static void drain(struct member *member, const char *type)
 static evbus_list *expect_letters(const char *query, int count)
 {
     evbus_list *list = evbus_history(bus, query, suite_patience(SOON));
-    ck_assert_msg(list != NULL, "%s", evbus_last_error());
+    must(list != NULL);
     ck_assert_int_eq(evbus_list_count(list), count);
     return list;
 }

@@ -8,6 +8,7 @@
  */
 #include "base/clock.h"
 #include "bus/bus.h"
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/process.h"
 #include "harness/recorder.h"
@@ -243,7 +244,7 @@ static void publish(evbus *bus, int customer, int number)
     evbus_event *event = event_numbered(number % 2 ? "order.new" : "order.paid", 0, number, 0);
     snprintf(name, sizeof name, "%d", customer);
     ck_assert_int_eq(evbus_event_set_attr(event, "customer", name), 0);
-    ck_assert_msg(evbus_publish_event(bus, event, 0) > 0, "%s", evbus_last_error());
+    must(evbus_publish_event(bus, event, 0) > 0);
     evbus_event_unref(event);
 }
 
@@ -263,7 +264,7 @@ START_TEST(one_customer_one_member)
     atomic_int none = 0;
     evbus_sub *first =
         bus_subscribe(bus, "order.*", "group=g key=attr:customer", handle_count, &none);
-    ck_assert_msg(evbus_sub_wait(first, SOON) == 0, "%s", evbus_last_error());
+    must(evbus_sub_wait(first, SOON) == 0);
     bus_unsubscribe(first); /* the group stands, without members */
     for (int i = 0; i < MEMBERS; i++)
         start_member(i);

@@ -45,13 +45,6 @@ static void leave(void)
     bus_end(bus);
 }
 
-static evbus_event *take(void)
-{
-    evbus_event *event;
-    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
-    return event;
-}
-
 /* Closes the bus first, so that nothing can be counted later. */
 static void expect_counts(int handled, int failed)
 {
@@ -115,19 +108,13 @@ static int handle(evbus_sub *of, evbus_event *event, void *user)
     return ending->returns;
 }
 
-static bool is_traced(void *unused)
-{
-    (void)unused;
-    return atomic_load(&traced) != NOT_TRACED;
-}
-
 START_TEST(handler_outcome_is_counted_once)
 {
     struct ending ending = endings[_i];
     server = server_start(NULL);
     join(ending.options, handle, &ending);
     publish_numbered(bus, "job", 0, 1);
-    ck_assert(until(is_traced, NULL, SOON));
+    EXPECT_SOON(atomic_load(&traced) != NOT_TRACED);
     if (ending.after)
         ck_assert_int_eq(ending.after(atomic_load(&kept)), 0);
     expect_stat(bus, ending.failed ? "group_dead" : "group_acks", 1, SOON);
@@ -155,7 +142,7 @@ START_TEST(queue_failure_is_counted_once)
     server = server_start(NULL);
     join(pulls[_i].options, NULL, NULL);
     publish_numbered(bus, "job", 0, 1);
-    evbus_event *event = take();
+    evbus_event *event = must_take(queue);
     ck_assert_int_eq(pulls[_i].settle(event), 0);
     ck_assert_int_eq(evbus_sub_stat(sub, "failed"), 1);
     ck_assert_int_eq(evbus_event_return(event), EVBUS_ENOENT);
@@ -174,12 +161,12 @@ START_TEST(close_costs_no_attempt)
     server = server_start(NULL);
     join("group=g retries=0", handle, &ending);
     publish_numbered(bus, "job", 0, 1);
-    ck_assert(until(is_traced, NULL, SOON));
+    EXPECT_SOON(atomic_load(&traced) != NOT_TRACED);
     expect_counts(0, 0);
     leave();
 
     join("group=g retries=0", NULL, NULL);
-    evbus_event *event = take();
+    evbus_event *event = must_take(queue);
     ck_assert_int_eq(evbus_event_attempt(event), 1);
     ck_assert_int_eq(evbus_events_finish(&event, 1), 0);
     leave();

@@ -70,7 +70,7 @@ static void publish(evbus *from, const char *type, int customer, int number)
     evbus_event *event = event_numbered(type, customer, number, 0);
     snprintf(name, sizeof name, "%d", customer);
     ck_assert_int_eq(evbus_event_set_attr(event, "customer", name), 0);
-    ck_assert_msg(evbus_publish_event(from, event, 0) > 0, "%s", evbus_last_error());
+    must(evbus_publish_event(from, event, 0) > 0);
     evbus_event_unref(event);
 }
 
@@ -203,14 +203,13 @@ START_TEST(a_dead_letter_frees_its_key)
     expect_count(&told, 3, SOON);
     ck_assert_str_eq(story, "1.1! 1.1! 1.2 ");
     evbus_list *dead = evbus_history(other, "dead=yes group=g", suite_patience(SOON));
-    ck_assert_msg(dead && evbus_list_count(dead) == 1, "%s", evbus_last_error());
+    must(dead && evbus_list_count(dead) == 1);
     const evbus_event *letter = evbus_list_at(dead, 0);
     ck_assert_str_eq(evbus_event_type(letter), "order.new.dead");
     ck_assert_str_eq(evbus_event_attr(letter, "dead.pattern"), "order.>");
     ck_assert_str_eq(evbus_event_attr(letter, "customer"), "1");
     atomic_store(&failures, 0);
-    ck_assert_msg(evbus_dead_retry(other, letter, suite_patience(SOON)) == 1, "%s",
-                  evbus_last_error());
+    must(evbus_dead_retry(other, letter, suite_patience(SOON)) == 1);
     expect_count(&told, 4, SOON);
     ck_assert_str_eq(story, "1.1! 1.1! 1.2 1.1 ");
     evbus_list_free(dead);
@@ -241,14 +240,13 @@ START_TEST(a_failed_letter_returns_to_the_group_that_failed_it)
     member(bus, "order.*", "group=g key=attr:customer retries=0", fail_once, &jobs);
     member(bus, "order.new.dead", "group=g retries=0", fail_once, &letters);
     publish(other, "order.new", 1, 1);
-    ck_assert_msg(until(find_second_letter, &dead, SOON), "%s", evbus_last_error());
+    must(until(find_second_letter, &dead, SOON));
     const evbus_event *letter = evbus_list_at(dead, 0);
     ck_assert_str_eq(evbus_event_type(letter), "order.new.dead.dead");
     ck_assert_ptr_null(evbus_event_attr(letter, "dead.pattern"));
     ck_assert_ptr_null(evbus_event_attr(letter, "dead.key"));
     ck_assert_str_eq(evbus_event_attr(letter, "customer"), "1");
-    ck_assert_msg(evbus_dead_retry(other, letter, suite_patience(SOON)) == 1, "%s",
-                  evbus_last_error());
+    must(evbus_dead_retry(other, letter, suite_patience(SOON)) == 1);
     expect_count(&letters, 2, SOON);
     ck_assert_int_eq(atomic_load(&jobs), 1);
     evbus_list_free(dead);
@@ -297,10 +295,9 @@ START_TEST(a_letter_put_back_waits_for_its_key)
         publish(other, "order.new", 1, n);
     expect_count(&told, 2, SOON);
     evbus_list *dead = evbus_history(other, "dead=yes group=g", suite_patience(SOON));
-    ck_assert_msg(dead && evbus_list_count(dead) == 1, "%s", evbus_last_error());
+    must(dead && evbus_list_count(dead) == 1);
     atomic_store(&mended, 1);
-    ck_assert_msg(evbus_dead_retry(other, evbus_list_at(dead, 0), suite_patience(SOON)) == 1, "%s",
-                  evbus_last_error());
+    must(evbus_dead_retry(other, evbus_list_at(dead, 0), suite_patience(SOON)) == 1);
     publish(other, "order.new", 2, 1);
     expect_count(&told, 3, SOON);
     publish(other, "order.new", 2, 2);
@@ -351,7 +348,7 @@ START_TEST(a_retried_event_keeps_its_position)
     publish(other, "order.new", 1, 1);
     for (int round = 1; round <= 3; round++) {
         expect_count(&rounds.calls, round, SOON);
-        ck_assert_msg(until(find_letter, &dead, SOON), "%s", evbus_last_error());
+        must(until(find_letter, &dead, SOON));
         const evbus_event *letter = evbus_list_at(dead, 0);
         ck_assert_pstr_eq(evbus_event_attr(letter, "dead.position"), rounds.position);
         if (round < 3)
@@ -512,14 +509,13 @@ START_TEST(an_event_comes_as_it_was)
     ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "order.*", "group=g key=source ack=call", 0);
-    ck_assert_msg(sub && evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(sub && evbus_sub_wait(sub, suite_patience(SOON)) == 0);
     evbus_event *event = evbus_event_new("order.new"), *got = NULL;
     evbus_event_set_json(event, "{\"n\": 1}", 8);
     evbus_event_set_attr_json(event, "size", "7");
     evbus_event_set_correlation(event, "it's");
     ck_assert_int_gt(evbus_publish_event(other, event, 0), 0);
-    ck_assert_msg(evbus_queue_next(queue, suite_patience(SOON), &got, NULL) == 1, "%s",
-                  evbus_last_error());
+    must(evbus_queue_next(queue, suite_patience(SOON), &got, NULL) == 1);
     ck_assert_str_eq(evbus_event_type(got), "order.new");
     ck_assert_str_eq(evbus_event_data(got, NULL), "{\"n\": 1}");
     ck_assert_str_eq(evbus_event_attr(got, "size"), "7");

@@ -72,7 +72,7 @@ static evbus_sub *work_a_little(evbus_queue *queue, const char *pattern)
     evbus_event *event;
     evbus_sub *sub =
         evbus_queue_subscribe(queue, pattern, "group=g ack=explicit size=300 retries=0", 0);
-    ck_assert_msg(sub != NULL, "%s", evbus_last_error());
+    must(sub != NULL);
     for (int i = 0; i < HANDLED; i++) {
         ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
         handle(sub, event, NULL);

@@ -38,8 +38,7 @@ static void join(struct worker *worker, const char *type, const char *options)
         open_bus(worker);
     worker->queue = evbus_queue_open(worker->bus, "size=4");
     worker->sub = evbus_queue_subscribe(worker->queue, type, options, 0);
-    ck_assert_msg(worker->sub && evbus_sub_wait(worker->sub, suite_patience(SOON)) == 0, "%s",
-                  evbus_last_error());
+    must(worker->sub && evbus_sub_wait(worker->sub, suite_patience(SOON)) == 0);
 }
 
 static void leave(struct worker *worker)

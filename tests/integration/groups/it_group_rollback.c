@@ -1,5 +1,6 @@
 /* it_group_rollback.c - after a failover, a job's entry id can belong to another job, because each
  * master numbers its own entries. A result applies to its own job, and to no other. */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -59,7 +60,7 @@ static evbus_event *begin(const char *old, const char *new, bool is_pending)
                      "redis.ping.timeout", "1m", "reconnect.backoff.max", "100ms", NULL);
     queue = evbus_queue_open(bus, NULL);
     sub = evbus_queue_subscribe(queue, "job", "group=g ack=explicit key=none concurrency=2", 0);
-    ck_assert_msg(sub != NULL, "%s", evbus_last_error());
+    must(sub != NULL);
     evbus_event *event = take(NULL);
     server_kill(server);
     expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);

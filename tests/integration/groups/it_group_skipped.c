@@ -1,5 +1,6 @@
 /* it_group_skipped.c - the warning that a new group skips stored jobs. */
 #include "base/list.h"
+#include "harness/program.h"
 #include "harness/bus.h"
 #include "harness/must.h"
 #include "harness/soon.h"
@@ -7,16 +8,11 @@
 #include "harness/until.h"
 #include <string.h>
 
+#define SKIPPED "group g is new", "discards its waiting jobs"
+
 static struct server *server;
 static evbus *producer;
-static atomic_int warnings, handled;
-
-static void count_warning(int level, const char *line, void *user)
-{
-    (void)level, (void)user;
-    if (strstr(line, "group g is new") && strstr(line, "discards its waiting jobs"))
-        atomic_fetch_add(&warnings, 1);
-}
+static atomic_int handled;
 
 static void store(const char *type)
 {
@@ -41,7 +37,7 @@ static void tear_down(void)
 static void run_worker(const char *pattern, const char *options, int jobs)
 {
     evbus *bus = server_bus(server, NULL);
-    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, NULL), 0);
+    log_watch(bus);
     expect_connected(bus, SOON);
 
     must_subscribe(bus, pattern, options, handle_count, &handled);
@@ -54,12 +50,12 @@ static void run_worker(const char *pattern, const char *options, int jobs)
 START_TEST(only_the_first_worker_warns_and_the_remedy_works)
 {
     run_worker("job.a", "group=g", 0);
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_count(SKIPPED), 1);
     run_worker("job.a", "group=g", 0);
 
     ck_assert_int_ge(evbus_group_delete(producer, "job.a", "g", suite_patience(SOON)), 0);
     run_worker("job.a", "group=g from=all", 1);
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_count(SKIPPED), 1);
 }
 END_TEST
 
@@ -69,21 +65,32 @@ static const char *const quiet[][2] = {
 START_TEST(other_groups_do_not_warn)
 {
     run_worker(quiet[_i][0], quiet[_i][1], 0);
-    ck_assert_int_eq(warnings, 0);
+    ck_assert_int_eq(log_count(SKIPPED), 0);
 }
 END_TEST
 
 START_TEST(job_that_has_left_the_history_causes_no_warning)
 {
     evbus *bus = server_bus(server, NULL);
-    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, NULL), 0);
+    log_watch(bus);
     expect_connected(bus, SOON);
     ck_assert_int_eq(server_command(server, "HSET evbus:history:{0}:latest evbus:events:old 1-1"),
                      1);
 
     must_subscribe(bus, "old", "group=g", handle_count, &handled);
     must_close(bus);
-    ck_assert_int_eq(warnings, 0);
+    ck_assert_int_eq(log_count(SKIPPED), 0);
+}
+END_TEST
+
+START_TEST(tool_names_its_own_flag)
+{
+    char *argv[] = {
+        (char *)program_built("evbus"), "sub", "-s", server->socket, "--group", "g", "job.a", NULL};
+    struct program *tool = program_start_tool(NULL, argv);
+    program_expect_err(tool, "; --since now silences this warning");
+    program_expect_err(tool, "subscribe with --since all, which");
+    program_free(tool);
 }
 END_TEST
 
@@ -94,5 +101,6 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, only_the_first_worker_warns_and_the_remedy_works, 120);
     suite_add_loop(suite, NULL, other_groups_do_not_warn, 120, EVB_COUNT(quiet));
     suite_add(suite, NULL, job_that_has_left_the_history_causes_no_warning, 120);
+    suite_add(suite, NULL, tool_names_its_own_flag, 120);
     return suite_run(suite, argc, argv);
 }

@@ -97,12 +97,12 @@ static void publish_from(evbus *bus, int count, int padding)
         evbus_event *event = event_numbered("job.run", key, ++published[key], padding);
         snprintf(customer, sizeof customer, "%d", key);
         ck_assert_int_eq(evbus_event_set_attr(event, "customer", customer), 0);
-        ck_assert_msg(evbus_publish_event(bus, event, 0) > 0, "%s", evbus_last_error());
+        must(evbus_publish_event(bus, event, 0) > 0);
         evbus_event_unref(event);
         if (total % 50 == 1)
             ck_assert_int_gt(bus_publish(bus, "other", "{}"), 0);
         if (i % 5000 == 4999 || i == count - 1)
-            ck_assert_msg(evbus_flush(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+            must(evbus_flush(bus, suite_patience(SOON)) == 0);
     }
 }
 
@@ -346,7 +346,7 @@ START_TEST(a_new_subscription_replays_into_a_deleted_group)
     ck_assert_int_eq(evbus_close(worker, suite_patience(SOON)), 0);
     bus_end(worker);
     int deleted = evbus_group_delete(publisher, kind->pattern, "g", suite_patience(SOON));
-    ck_assert_msg(deleted == 0, "%s", evbus_last_error());
+    must(deleted == 0);
     recorder_fini(&handled);
     recorder_init(&handled);
     worker = open_connected(NULL, NULL);
@@ -399,8 +399,7 @@ START_TEST(large_events_are_paced_by_size)
     begin(_i);
     publish_from(publisher, 60, 200000);
     struct peer *peer = start_stuck_member();
-    for (struct wait wait = wait_for(SOON); backlog() < 20;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(backlog() >= 20);
     for (struct wait wait = watch_for(200); wait_more(&wait);)
         ck_assert_int_le(backlog(), 25);
     replace_stuck_member(peer);
@@ -419,8 +418,7 @@ START_TEST(half_of_a_limit_is_left_to_publishers)
                      1);
     replace_stuck_member(peer);
     await_handled(2 * WINDOW);
-    for (struct wait wait = wait_for(SOON); backlog() > LIMIT / 2;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(backlog() <= LIMIT / 2);
     while (recorder_received(&handled) < 5 * WINDOW)
         ck_assert_int_le(backlog(), LIMIT / 2);
     publish(LIMIT / 2);
@@ -438,7 +436,7 @@ START_TEST(a_purge_ends_the_copy)
     peer_kill(peer);
     nap_us(2000); /* a purge ends at a millisecond */
     int purged = evbus_group_purge(publisher, kind->pattern, "g", suite_patience(SOON));
-    ck_assert_msg(purged > 0, "%s", evbus_last_error());
+    must(purged > 0);
     publish(20);
     bus_end(worker);
     worker = open_connected("group.consumer", "stuck");
@@ -541,7 +539,7 @@ END_TEST
 static bool report_has(const char *text)
 {
     char *report = evbus_groups_json(publisher, NULL, suite_patience(SOON));
-    ck_assert_msg(report, "%s", evbus_last_error());
+    must(report);
     bool found = strstr(report, text) != NULL;
     free(report);
     return found;
@@ -603,16 +601,13 @@ START_TEST(the_remainder_has_an_upper_bound)
     publish(4 * WINDOW);
     atomic_int is_held = 1;
     join_with("deliver=workers size=1", wait_while_held, &is_held);
-    for (struct wait wait = wait_for(SOON); backlog() < WINDOW;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(backlog() >= WINDOW);
     publish(100);
     long long most = total - backlog(), shown = uncopied(), left = total - backlog();
     ck_assert_int_ge(shown, left);
     ck_assert_int_le(shown, most + most / 50 + 2);
-    for (struct wait wait = wait_for(SOON);
-         (long long)number_after(evbus_metrics_text(worker), "\nevbus_group_uncopied_events{",
-                                 ' ') != uncopied();)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON((long long)number_after(evbus_metrics_text(worker),
+                                        "\nevbus_group_uncopied_events{", ' ') == uncopied());
     char *services = evbus_services_json(publisher, suite_patience(SOON));
     ck_assert_msg(services && strstr(services, "\"lagging\""), "%s", services);
     free(services);
@@ -743,8 +738,7 @@ START_TEST(handlers_do_not_wait_for_a_lost_reply)
     nap_us(300000);
     if (_i) {
         server_kill(server);
-        for (struct wait wait = wait_for(SOON); evbus_sub_stat(member, "queued") > 0;)
-            ck_assert(wait_more(&wait));
+        EXPECT_SOON(evbus_sub_stat(member, "queued") <= 0);
     }
     end();
 }
@@ -757,8 +751,7 @@ START_TEST(a_limit_and_a_full_redis_stop_an_urgent_copy)
     begin_with_limit(1, limits[0].setting, limits[0].value);
     publish(2 * WINDOW);
     join_with("deliver=workers size=1", wait_while_held, &is_held);
-    for (struct wait wait = wait_for(SOON); backlog() < WINDOW;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(backlog() >= WINDOW);
     ck_assert_int_eq(
         evbus_group_limit(publisher, "job.*", "g", _i ? 1 : LIMIT, suite_patience(SOON)), 1);
     publish(2 * HISTORY_EVENTS);
@@ -767,8 +760,7 @@ START_TEST(a_limit_and_a_full_redis_stop_an_urgent_copy)
         server_command(server, "CONFIG SET maxmemory 1");
         ck_assert_int_eq(evbus_group_limit(publisher, "job.*", "g", 0, suite_patience(SOON)), 1);
     }
-    for (struct wait wait = wait_for(SOON); backlog() < most;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(backlog() >= most);
     for (struct wait wait = watch_for(300); wait_more(&wait);)
         ck_assert_int_eq(backlog(), most);
     is_held = 0;
@@ -781,12 +773,6 @@ END_TEST
 
 /* ---- order ---- */
 
-static void count_warning(int level, const char *line, void *count)
-{
-    if (level == EVBUS_LOG_WARNING && strstr(line, "live events overtake stored ones"))
-        atomic_fetch_add((atomic_int *)count, 1);
-}
-
 static const struct {
     const char *pattern, *options;
     int warnings;
@@ -797,15 +783,14 @@ static const struct {
 
 START_TEST(a_key_on_an_exact_type_warns)
 {
-    atomic_int warnings = 0;
     begin(0);
     publish_from(worker, 2 * WINDOW, 0);
-    evbus_set_log(worker, EVBUS_LOG_WARNING, count_warning, &warnings);
+    log_watch(worker);
     must_confirm(
         bus_subscribe(worker, keyed[_i].pattern, keyed[_i].options, recorder_handle, &handled));
     await_drained();
     end();
-    ck_assert_int_eq(warnings, keyed[_i].warnings);
+    ck_assert_int_eq(log_warnings("live events overtake stored ones"), keyed[_i].warnings);
 }
 END_TEST
 

@@ -107,7 +107,7 @@ START_TEST(queries_count_the_same)
     publish(1, 10);
     for (size_t i = 0; i < sizeof queries / sizeof queries[0]; i++) {
         evbus_list *list = evbus_history(to, queries[i].query, suite_patience(SOON));
-        ck_assert_msg(list != NULL, "%s", evbus_last_error());
+        must(list != NULL);
         ck_assert_msg(evbus_list_count(list) == queries[i].count, "%s: %d", queries[i].query,
                       evbus_list_count(list));
         evbus_list_free(list);

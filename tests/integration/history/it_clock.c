@@ -140,12 +140,6 @@ static int on_poll(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
-static bool is_polled(void *unused)
-{
-    (void)unused;
-    return atomic_load(&since_us) != 0;
-}
-
 /* Since when nobody led is told by this machine's clock, as all its times are. */
 START_TEST(taken_over_since)
 {
@@ -155,7 +149,7 @@ START_TEST(taken_over_since)
                    server_ms - 600000, server_ms - 599000);
     from = server_bus(server, "history.enabled", "no", "lease.ttl", "10m", NULL);
     bus_subscribe(from, "t.*", "leader=c", on_poll, NULL);
-    ck_assert(until(is_polled, NULL, SOON));
+    EXPECT_SOON(atomic_load(&since_us) != 0);
     int64_t ago_s = (now_wall_us() - atomic_load(&since_us)) / 1000000;
     ck_assert_int_ge(ago_s, 590);
     ck_assert_int_lt(ago_s, 700);
@@ -235,7 +229,7 @@ START_TEST(requests)
     expect_connected(from, SOON);
     start_elsewhere(&child, "answers", ahead[_i]);
     ck_assert_str_eq(child_line(&child), "0");
-    ck_assert_msg(ask(from) == 0, "%s", evbus_last_error());
+    must(ask(from) == 0);
     child_kill(&child);
     must_subscribe(from, "ask", NULL, answer, &from);
     start_elsewhere(&child, "asks", ahead[_i]);

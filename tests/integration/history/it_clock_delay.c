@@ -178,12 +178,6 @@ START_TEST(a_step_forward_makes_an_event_due)
 }
 END_TEST
 
-static bool has_stored_twice(void *unused)
-{
-    (void)unused;
-    return server_command(server, "XLEN evbus:history:{0}") == 2;
-}
-
 static evbus *open_with_file(const char *path)
 {
     return server_bus(server, "outbox.file", path, "outbox.bytes", "1MiB", NULL);
@@ -223,7 +217,7 @@ START_TEST(a_resent_event_is_delivered_once)
                    "return redis.call('DEL', unpack(redis.call('KEYS', '*:mark:*')))");
     passed_s = 2;
     bus = open_with_file(copy);
-    ck_assert(until(has_stored_twice, NULL, SOON));
+    EXPECT_SOON(server_command(server, "XLEN evbus:history:{0}") == 2);
     publish_delayed(bus, 2, 1);
     expect_in_order(&seen, 2);
     bus_end(bus);

@@ -110,15 +110,6 @@ START_TEST(a_burst_after_a_step_is_delivered)
 }
 END_TEST
 
-static bool is_checkpoint_at_end(void *unused)
-{
-    (void)unused;
-    return server_command(server, "EVAL %s 0",
-                          "return redis.call('HGET', 'evbus:durable:{0}:d', 'place') == "
-                          "redis.call('XREVRANGE', '" STREAM_KEY "', '+', '-', "
-                          "'COUNT', 1)[1][1] and 1 or 0") == 1;
-}
-
 START_TEST(the_checkpoint_passes_a_step)
 {
     begin();
@@ -128,7 +119,10 @@ START_TEST(the_checkpoint_passes_a_step)
     clock_server_set(server, STEP_S);
     publish(5);
     expect_all();
-    ck_assert(until(is_checkpoint_at_end, NULL, SOON));
+    EXPECT_SOON(server_command(server, "EVAL %s 0",
+                               "return redis.call('HGET', 'evbus:durable:{0}:d', 'place') == "
+                               "redis.call('XREVRANGE', '" STREAM_KEY "', '+', '-', "
+                               "'COUNT', 1)[1][1] and 1 or 0") == 1);
     end();
 }
 END_TEST
@@ -177,7 +171,10 @@ START_TEST(a_start_after_a_step_forward_omits_earlier_events)
     atomic_store(&is_released, 1);
     clock_server_set(server, STEP_S);
     publish(1);
-    ck_assert(until(is_checkpoint_at_end, NULL, SOON));
+    EXPECT_SOON(server_command(server, "EVAL %s 0",
+                               "return redis.call('HGET', 'evbus:durable:{0}:d', 'place') == "
+                               "redis.call('XREVRANGE', '" STREAM_KEY "', '+', '-', "
+                               "'COUNT', 1)[1][1] and 1 or 0") == 1);
     publish(1); /* after the last barrier, so only its time excludes it */
     expect_all();
     /* A start may be early by a barrier's round trip, so a minute passes on both sides. */
@@ -257,19 +254,13 @@ START_TEST(the_gap_of_an_ordered_group_ends_by_the_clock_of_the_server)
     ck_assert_int_eq(evbus_close(from, suite_patience(SOON)), 0);
     server_kill(server);
     server_run(server);
-    for (struct wait wait = wait_for(SOON); !atomic_load(&end_us);)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(atomic_load(&end_us));
     ck_assert_int_ge(atomic_load(&end_us), lost_ms * 1000);
     end();
 }
 END_TEST
 
 /* ---- lag figures ---- */
-
-static bool lags(void *sub)
-{
-    return evbus_sub_stat(sub, "lag_ms") >= 50 && evbus_stat(to, "history_lag_ms") >= 50;
-}
 
 /* The new connection reads the server's time. */
 START_TEST(lag_ignores_a_step)
@@ -278,10 +269,10 @@ START_TEST(lag_ignores_a_step)
     begin();
     publish(30);
     evbus_sub *sub = subscribe("deliver=workers size=10 durable=d from=all");
-    ck_assert(until(lags, sub, SOON));
+    EXPECT_SOON(evbus_sub_stat(sub, "lag_ms") >= 50 && evbus_stat(to, "history_lag_ms") >= 50);
     clock_server_set(server, _i ? -STEP_S : STEP_S);
     reconnect();
-    ck_assert(until(lags, sub, SOON));
+    EXPECT_SOON(evbus_sub_stat(sub, "lag_ms") >= 50 && evbus_stat(to, "history_lag_ms") >= 50);
     int64_t lag_ms = evbus_sub_stat(sub, "lag_ms"), all_ms = evbus_stat(to, "history_lag_ms");
     int64_t most_ms = (now_us() - began_us) / 1000 + 1000;
     ck_assert_int_le(lag_ms, most_ms);

@@ -151,7 +151,7 @@ static bool lists(const char *query, const char *id)
     snprintf(words, sizeof words, "%s", query);
     while (has_more && !found) {
         char *json = evbus_jobs_json(publisher, words, suite_patience(SOON));
-        ck_assert_msg(json, "%s", evbus_last_error());
+        must(json);
         json_t *page = json_loads(json, 0, NULL);
         const char *cursor = json_string_value(json_object_get(page, "cursor"));
         found = strstr(json, id) != NULL;

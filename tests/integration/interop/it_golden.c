@@ -4,6 +4,7 @@
  * this program wrote with the released version (EVB_GOLDEN=FILE writes it), must still be true.
  * Lines may be added, never changed.
  */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/soon.h"
@@ -346,7 +347,7 @@ static void say_keys(evbus *bus)
         bus_subscribe(bus, "job.t.dead", "", on_system, NULL),
     };
     for (int i = 0; i < 5; i++)
-        ck_assert_msg(evbus_sub_wait(subs[i], suite_patience(SOON)) == 0, "%s", evbus_last_error());
+        must(evbus_sub_wait(subs[i], suite_patience(SOON)) == 0);
     ck_assert_int_eq(evbus_claim(bus, "golden", 3600000, suite_patience(SOON)), 1);
     evbus_publish(bus, "place.t", "1");
     evbus_publish(bus, "lead.t", "1");

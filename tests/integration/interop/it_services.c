@@ -187,12 +187,6 @@ static int count_done(const struct pod *all)
     return done;
 }
 
-static bool all_is_settled(void *unused)
-{
-    (void)unused;
-    return server_command(server, "XLEN aiponge:group:{0}:workers:aiponge:events:job") == 0;
-}
-
 /* Three pods: probes of Kubernetes, metrics by service name, each job done by one of them, and an
  * orderly end on SIGTERM. */
 START_TEST(three_pods)
@@ -229,7 +223,7 @@ START_TEST(three_pods)
     struct program *client = program_start(NULL, submit);
     ck_assert_int_eq(program_end(client), 0);
     program_free(client);
-    ck_assert(until(all_is_settled, NULL, SOON));
+    EXPECT_SOON(server_command(server, "XLEN aiponge:group:{0}:workers:aiponge:events:job") == 0);
     for (int i = 0; i < PODS; i++) {
         program_signal(pods[i].program, SIGTERM);
         ck_assert_msg(program_end(pods[i].program) == 0, "%s", pods[i].program->err);

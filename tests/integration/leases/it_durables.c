@@ -1,4 +1,5 @@
 /* it_durables.c - listing durable subscriptions and leaders, and deleting the former. */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/program.h"
@@ -63,7 +64,7 @@ static void end(void)
 static void subscribe(evbus *bus, const char *pattern, const char *options)
 {
     evbus_sub *sub = bus_subscribe(bus, pattern, options, handle_count, &handled);
-    ck_assert_msg(evbus_sub_wait(sub, WAIT) == 0, "%s", evbus_last_error());
+    must(evbus_sub_wait(sub, WAIT) == 0);
 }
 
 static void publish(const char *type, int count)
@@ -78,7 +79,7 @@ static char *(*listing)(evbus *bus, int timeout_ms) = evbus_durables_json;
 static size_t list(void)
 {
     char *text = listing(admin, WAIT);
-    ck_assert_msg(text, "%s", evbus_last_error());
+    must(text);
     json_decref(rows);
     rows = json_loads(text, 0, NULL);
     ck_assert_msg(rows, "%s", text);
@@ -330,7 +331,7 @@ START_TEST(statistic_shows_the_lag_until_it_has_caught_up)
     evbus *worker = open_bus();
     evbus_queue *queue = evbus_queue_open(worker, "size=4");
     evbus_sub *sub = evbus_queue_subscribe(queue, "job", lagging[_i], 0);
-    ck_assert_msg(evbus_sub_wait(sub, WAIT) == 0, "%s", evbus_last_error());
+    must(evbus_sub_wait(sub, WAIT) == 0);
     ck_assert_int_eq(evbus_sub_stat(sub, "lag_ms"), 0);
     publish("job", 40);
     ck_assert(until(lags, sub, 15000));

@@ -72,7 +72,7 @@ static int inherit(evbus_sub *sub, evbus_event *event, void *user)
 
 static void close_bus(void)
 {
-    ck_assert_msg(evbus_close(bus, 4 * suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(evbus_close(bus, 4 * suite_patience(SOON)) == 0);
 }
 
 static void run_successor(const char *options)
@@ -84,17 +84,11 @@ static void run_successor(const char *options)
     expect_count(&finished, 1, SOON);
 }
 
-static bool is_draining(void *unused)
-{
-    (void)unused;
-    return evb_bus_is_draining(bus);
-}
-
 static void begin_closing(void)
 {
     ck_assert_int_eq(evbus_close(bus, 0), EVBUS_ETIMEDOUT);
     bus->consumers_until_ms = INT64_MAX;
-    ck_assert(until(is_draining, NULL, SOON));
+    EXPECT_SOON(evb_bus_is_draining(bus));
 }
 
 /* ---- own events ---- */
@@ -211,22 +205,10 @@ static void set_time_used(int minutes)
     bus->close_timeout_ms = HOUR;
 }
 
-static bool is_closed(void *unused)
-{
-    (void)unused;
-    return evbus_close(bus, 0) == 0;
-}
-
-static bool is_queue_empty(void *unused)
-{
-    (void)unused;
-    return !queue || evbus_queue_stat(queue, "queued") == 0;
-}
-
 static void finish_closing(void)
 {
     allowed = INT_MAX;
-    ck_assert(until(is_closed, NULL, SOON));
+    EXPECT_SOON(evbus_close(bus, 0) == 0);
 }
 
 START_TEST(slow_backlog_is_left_at_half_of_the_timeout)
@@ -234,7 +216,7 @@ START_TEST(slow_backlog_is_left_at_half_of_the_timeout)
     evbus_sub *sub = begin_with_backlog(_i, "30s");
     begin_closing();
     set_time_used(30);
-    ck_assert(until(is_queue_empty, NULL, SOON));
+    EXPECT_SOON(!queue || evbus_queue_stat(queue, "queued") == 0);
     finish_closing();
     run_successor(slow[_i]);
     ck_assert_int_eq(started, 1);

@@ -128,7 +128,7 @@ static void subscribe(struct process *process, const struct kind *kind, const ch
     }
     process->sub = kind->pulls ? evbus_queue_subscribe(process->queue, "row", options, 0)
                                : evbus_subscribe(process->bus, "row", options, handle, process);
-    ck_assert_msg(process->sub, "%s", evbus_last_error());
+    must(process->sub);
 }
 
 static void start(struct process *process, const struct kind *kind, const char *more,
@@ -140,7 +140,7 @@ static void start(struct process *process, const struct kind *kind, const char *
 
 static void stop(struct process *process)
 {
-    ck_assert_msg(evbus_close(process->bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(evbus_close(process->bus, suite_patience(SOON)) == 0);
     if (process->queue)
         pthread_join(process->consumer, NULL);
     if (process->sub)
@@ -312,11 +312,6 @@ static long due_in_s(evbus *bus)
     return seconds;
 }
 
-static bool names_due_time(void *bus)
-{
-    return due_in_s(bus) > 0;
-}
-
 START_TEST(only_endless_retries_have_a_short_delay)
 {
     begin();
@@ -328,7 +323,7 @@ START_TEST(only_endless_retries_have_a_short_delay)
     subscribe(&process, kinds, schedules[_i].retries);
     int64_t began_ms = evb_clock_mono_ms();
     publish(1, 1, "a");
-    ck_assert(until(names_due_time, process.bus, SOON));
+    EXPECT_SOON(due_in_s(process.bus) > 0);
     long seconds = due_in_s(process.bus);
     ck_assert_int_le(seconds, schedules[_i].delay_s);
     ck_assert_int_ge(seconds, schedules[_i].delay_s - (evb_clock_mono_ms() - began_ms) / 1000);
@@ -504,8 +499,7 @@ START_TEST(holder_resumes_in_order_after_its_lease_has_expired)
     /* A leader that renews its lease before it notices the expiry keeps the hour's delay. */
     server_stop(server);
     released = 1;
-    for (struct wait w = wait_for(SOON); evbus_sub_stat(process.sub, "leading") > 0;)
-        ck_assert(wait_more(&w));
+    EXPECT_SOON(evbus_sub_stat(process.sub, "leading") <= 0);
     server_continue(server);
     expect_count(&written, 10, SOON);
     stop(&process);

@@ -19,14 +19,7 @@ static struct server *server;
 static evbus *bus, *peer;
 static evbus_queue *queue;
 static pthread_t consumer;
-static atomic_int started, allowed, handled_by_peer, stall_warnings, behind_warnings;
-
-static void on_log(int level, const char *line, void *user)
-{
-    (void)user;
-    stall_warnings += level == EVBUS_LOG_WARNING && strstr(line, "has finished none");
-    behind_warnings += level == EVBUS_LOG_WARNING && strstr(line, "is far behind");
-}
+static atomic_int started, allowed, handled_by_peer;
 
 static void begin(void)
 {
@@ -34,7 +27,7 @@ static void begin(void)
     bus =
         server_bus(server, "workers", "2", "redis.ping.interval", "100ms", "lease.ttl", "1h", NULL);
     peer = server_bus(server, NULL);
-    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
+    log_watch(bus);
     expect_connected(bus, SOON);
     expect_connected(peer, SOON);
 }
@@ -42,7 +35,7 @@ static void begin(void)
 static void finish_closing(void)
 {
     allowed = INT_MAX;
-    ck_assert_msg(evbus_close(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(evbus_close(bus, suite_patience(SOON)) == 0);
 }
 
 static void end(void)
@@ -154,11 +147,10 @@ START_TEST(stalled_subscription_degrades_health)
     expect_count(&started, 1, SOON);
     if (sub->extra->timeout_ms && sub->queue) { /* the other jobs return to the group */
         expect_stat(bus, "failed", 1, SOON);
-        for (struct wait wait = wait_for(SOON); evbus_queue_stat(queue, "queued") > 0;)
-            ck_assert(wait_more(&wait));
+        EXPECT_SOON(evbus_queue_stat(queue, "queued") <= 0);
     }
     ck_assert(until(is_stalled, sub, SOON));
-    expect_count(&stall_warnings, 1, SOON);
+    EXPECT_SOON(log_warnings("has finished none") >= 1);
     ck_assert_int_eq(evbus_ready(bus), 1);
     allowed = INT_MAX;
     expect_stat(bus, "healthy", 1, SOON);
@@ -301,7 +293,7 @@ START_TEST(unsettled_job_degrades_health)
                                        : bus_subscribe(bus, "job", options, keep, NULL));
     keep_next_job(from);
     ck_assert(until(is_stalled, sub, SOON));
-    expect_count(&stall_warnings, 1, SOON);
+    EXPECT_SOON(log_warnings("has finished none") >= 1);
     keep_next_job(from);
     ck_assert(until(is_stalled, sub, SOON));
     ck_assert_int_eq(evbus_event_ack(kept[0]), 0);
@@ -327,12 +319,12 @@ START_TEST(plain_subscription_warns_when_far_behind)
     begin();
     evbus_sub *sub = subscribe(&(struct kind){_i ? "" : "deliver=workers", _i});
     publish("job", 1100);
-    expect_count(&behind_warnings, 1, SOON);
+    EXPECT_SOON(log_warnings("is far behind") >= 1);
     expect_stat(bus, "queued", 1099, SOON);
     ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
     end_with(sub);
     ck_assert_int_eq(started, 1100);
-    ck_assert_int_eq(behind_warnings, 1);
+    ck_assert_int_eq(log_warnings("is far behind"), 1);
 }
 END_TEST
 
@@ -456,8 +448,7 @@ START_TEST(close_leaves_a_grown_backlog_to_the_successor)
     static atomic_int grown;
     begin();
     growing = subscribe(&holders[_i ? _i + 1 : 0]);
-    for (struct wait wait = wait_for(SOON); growing->extra->replaying;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(!growing->extra->replaying);
     bus_subscribe(bus, "grow", NULL, grow_backlog, &grown);
     bus_publish(bus, "grow", NULL);
     expect_count(&grown, 1, SOON);
@@ -554,8 +545,7 @@ END_TEST
 static int publish_when_draining(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub, (void)event, (void)user;
-    for (struct wait wait = wait_for(SOON); bus->state != EVB_BUS_DRAINING;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(bus->state == EVB_BUS_DRAINING);
     return evbus_publish(bus, "second", NULL) < 0;
 }
 

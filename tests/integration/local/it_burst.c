@@ -136,11 +136,6 @@ static const struct {
     {"durable=d", false},
 };
 
-static bool is_half_full(void *queue)
-{
-    return evbus_queue_stat(queue, "queued") > PREFETCH / 2;
-}
-
 START_TEST(queue_prefetches_no_burst)
 {
     enum { EVENTS = 3 * PREFETCH };
@@ -153,7 +148,7 @@ START_TEST(queue_prefetches_no_burst)
     must_confirm(sub);
     publish(bus, EVENTS, NULL);
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
-    ck_assert(until(is_half_full, queue, SOON));
+    EXPECT_SOON(evbus_queue_stat(queue, "queued") > PREFETCH / 2);
     int taken = 0;
     for (evbus_event *event;
          taken < EVENTS && evbus_queue_next(queue, suite_patience(SOON), &event, NULL) == 1;

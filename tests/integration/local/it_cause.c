@@ -20,7 +20,7 @@ static evbus_queue *queue_of(const char *pattern, const char *options)
 {
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, pattern, options, 0);
-    ck_assert_msg(sub && evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
+    must(sub && evbus_sub_wait(sub, SOON) == 0);
     subs[sub_count++] = sub;
     return queue;
 }
@@ -41,13 +41,6 @@ static void tear_down(void)
     evbus_queue_free(outputs);
     bus_end(bus);
     server_free(server);
-}
-
-static evbus_event *take(evbus_queue *queue)
-{
-    evbus_event *event;
-    ck_assert_int_eq(evbus_queue_next(queue, SOON, &event, NULL), 1);
-    return event;
 }
 
 static void publish(evbus_event *event)
@@ -75,7 +68,7 @@ static void send_input(const char *correlation)
 /* `correlation` NULL: the event starts a new flow. Without a trace, it has no cause. */
 static void expect_output(const char *correlation, const char *trace)
 {
-    evbus_event *event = take(outputs);
+    evbus_event *event = must_take(outputs);
     ck_assert_str_eq(evbus_event_correlation(event),
                      correlation ? correlation : evbus_event_id(event));
     ck_assert_pstr_eq(evbus_event_attr(event, "traceparent"), trace);
@@ -85,7 +78,7 @@ static void expect_output(const char *correlation, const char *trace)
 
 static void expect_cause(const char *id)
 {
-    evbus_event *event = take(outputs);
+    evbus_event *event = must_take(outputs);
     ck_assert_pstr_eq(evbus_event_cause_id(event), id);
     evbus_event_unref(event);
 }
@@ -160,10 +153,10 @@ START_TEST(pulled_event_is_the_cause_until_it_is_finished)
     inputs = queue_of("in", kinds[_i]);
     send_input("first");
     send_input("second");
-    evbus_event *first = take(inputs), *none;
+    evbus_event *first = must_take(inputs), *none;
     expect_inherited("first");
     expect_inherited("first"); /* after an event of another queue */
-    evbus_event *second = take(inputs);
+    evbus_event *second = must_take(inputs);
     expect_inherited("second");
     evbus_event_unref(second);
     expect_inherited(_i ? "second" : NULL); /* the next pull completes a job */
@@ -195,7 +188,7 @@ START_TEST(program_takes_precedence)
     start("yes");
     inputs = queue_of("in", NULL);
     send_input("flow");
-    evbus_event *input = take(inputs), *cause = evbus_event_new("other"), *event;
+    evbus_event *input = must_take(inputs), *cause = evbus_event_new("other"), *event;
     ck_assert_int_eq(evbus_event_set_correlation(event = evbus_event_new("out"), "own"), 0);
     publish(event);
     expect_output("own", NULL);
@@ -219,7 +212,7 @@ START_TEST(event_without_room_for_the_trace_is_published)
     start("yes");
     inputs = queue_of("in", NULL);
     send_input("flow");
-    evbus_event *input = take(inputs), *event = evbus_event_new("out");
+    evbus_event *input = must_take(inputs), *event = evbus_event_new("out");
     char name[16] = "a";
     for (int i = 0; evbus_event_set_attr(event, name, "") == 0; i++)
         snprintf(name, sizeof name, "a%d", i);
@@ -234,7 +227,7 @@ START_TEST(event_of_the_same_flow_records_its_cause)
     start(_i ? "yes" : "no");
     inputs = queue_of("in", NULL);
     send_input("flow");
-    evbus_event *input = take(inputs), *first = evbus_event_new("out"), *event;
+    evbus_event *input = must_take(inputs), *first = evbus_event_new("out"), *event;
     ck_assert_int_eq(evbus_event_set_correlation(first, "flow"), 0);
     publish(evbus_event_ref(first));
     expect_output("flow", _i ? TRACE : NULL);
@@ -291,7 +284,7 @@ START_TEST(every_format_carries_the_cause)
         evbus_event_unref(event);
     }
     for (size_t i = 0; i < sizeof all / sizeof *all; i++) {
-        evbus_event *event = take(outputs);
+        evbus_event *event = must_take(outputs);
         ck_assert_pstr_eq(evbus_event_cause_id(event), all[i].id);
         ck_assert_str_eq(evbus_event_correlation(event), "flow");
         ck_assert_str_eq(evbus_event_data(event, NULL), "1");
@@ -321,14 +314,14 @@ START_TEST(retried_dead_letter_keeps_the_cause)
     start("yes");
     inputs = queue_of("out", "group=g");
     publish(effect_of("c", 0));
-    evbus_event *job = take(inputs);
+    evbus_event *job = must_take(inputs);
     ck_assert_int_eq(evbus_event_reject(job, "invalid"), 0);
     evbus_event_unref(job);
     expect_stat(bus, "group_dead", 1, SOON);
     evbus_list *letters = evbus_history(bus, "type=out.dead source=redis", SOON);
     ck_assert_int_eq(evbus_dead_retry(bus, evbus_list_at(letters, 0), SOON), 1);
     evbus_list_free(letters);
-    job = take(inputs);
+    job = must_take(inputs);
     ck_assert_pstr_eq(evbus_event_cause_id(job), "c");
     evbus_event_unref(job);
 }
@@ -337,7 +330,7 @@ END_TEST
 static void *take_input(void *unused)
 {
     (void)unused;
-    return take(inputs);
+    return must_take(inputs);
 }
 
 static void *publish_output(void *unused)

@@ -31,7 +31,7 @@ static void join(struct worker *worker, const char *kind, const char *more)
     worker->bus = server_bus(server, "group.retry.delay", "10ms", "lease.ttl", "1m", NULL);
     worker->queue = evbus_queue_open(worker->bus, NULL);
     worker->sub = evbus_queue_subscribe(worker->queue, "job", options, 0);
-    ck_assert_msg(worker->sub && evbus_sub_wait(worker->sub, SOON) == 0, "%s", evbus_last_error());
+    must(worker->sub && evbus_sub_wait(worker->sub, SOON) == 0);
 }
 
 static void unsubscribe(struct worker *worker)
@@ -162,8 +162,7 @@ static void stall_until_the_lease_has_expired(void)
 
 static void expect_token_above(struct worker *worker, int64_t token)
 {
-    for (struct wait wait = wait_for(SOON); evbus_sub_stat(worker->sub, "leading") <= token;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(evbus_sub_stat(worker->sub, "leading") > token);
 }
 
 /* The lease expires. Another process leads for a while, and completes nothing. */
@@ -365,8 +364,7 @@ START_TEST(closing_leaves_the_backlog_in_redis)
     evbus_event *first = take(&one, 1);
     if (by_key)
         must_ack(take(&one, 3));
-    for (struct wait wait = wait_for(SOON); evbus_sub_stat(one.sub, "queued") < 8 - by_key;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(evbus_sub_stat(one.sub, "queued") >= 8 - by_key);
     evbus_close(one.bus, 0);
     must_ack(first);
     if (by_key)

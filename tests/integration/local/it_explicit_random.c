@@ -1,4 +1,5 @@
 /* it_explicit_random.c - ack=explicit under seeded random returns, faults and shutdowns. */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -69,7 +70,7 @@ static void join(int kind, const char *more)
     bus = server_bus(server, "reconnect.backoff.max", "20ms", "group.retry.delay", "1ms", NULL);
     queue = evbus_queue_open(bus, NULL);
     sub = evbus_queue_subscribe(queue, "job.*", options, 0);
-    ck_assert_msg(sub && evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
+    must(sub && evbus_sub_wait(sub, SOON) == 0);
 }
 
 static void leave(void)

@@ -46,7 +46,7 @@ static void expect_load_error(const evbus_event *event, int code, const char *wo
 static void expect_data(const evbus_event *event, const json_t *expected)
 {
     json_t *value = evbus_jansson_load(event);
-    ck_assert_msg(value, "%s", evbus_last_error());
+    must(value);
     ck_assert_msg(json_equal(value, expected), "the data is %s", evbus_event_data(event, NULL));
     json_decref(value);
 }
@@ -57,13 +57,6 @@ static const char *letters(size_t count)
     memset(text, 'x', count);
     text[count] = '\0';
     return text;
-}
-
-static evbus_event *next_event(evbus_queue *queue)
-{
-    evbus_event *event = NULL;
-    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
-    return event;
 }
 
 static void exchange_values(evbus *sender, evbus *receiver)
@@ -79,14 +72,14 @@ static void exchange_values(evbus *sender, evbus *receiver)
     for (size_t i = 0; i < json_array_size(values); i++) {
         const json_t *value = json_array_get(values, i);
         ck_assert_int_gt(evbus_jansson_publish(sender, "note.added", value), 0);
-        evbus_event *event = next_event(queue);
+        evbus_event *event = must_take(queue);
         expect_data(event, value);
         evbus_event_unref(event);
     }
     json_decref(values);
 
     ck_assert_int_gt(evbus_publish(sender, "note.added", NULL), 0);
-    evbus_event *event = next_event(queue);
+    evbus_event *event = must_take(queue);
     expect_load_error(event, EVBUS_ENOENT, "no data");
     evbus_event_unref(event);
 
@@ -94,7 +87,7 @@ static void exchange_values(evbus *sender, evbus *receiver)
     ck_assert_int_eq(evbus_event_set_bytes(event, "{}", 2), 0);
     ck_assert_int_gt(evbus_publish_event(sender, event, 0), 0);
     evbus_event_unref(event);
-    event = next_event(queue);
+    event = must_take(queue);
     expect_load_error(event, EVBUS_EPARSE, "binary");
     evbus_event_unref(event);
 
@@ -172,7 +165,7 @@ START_TEST(bad_values_are_rejected)
     json_decref(outer);
 
     ck_assert_int_gt(evbus_jansson_publish_new(bus, "a.b", json_integer(7)), 0);
-    evbus_event *first = next_event(queue);
+    evbus_event *first = must_take(queue);
     ck_assert_str_eq(evbus_event_data(first, NULL), "7");
     evbus_event_unref(first);
     evbus_unsubscribe(sub);

@@ -1,5 +1,6 @@
 /* it_shutdown.c - graceful shutdown: work that has started can finish, and nothing else starts. */
 #include "base/clock.h"
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -20,7 +21,7 @@ static evbus *bus;  /* the one that closes */
 static evbus *peer; /* publishes its input and receives its output */
 static evbus_queue *queue;
 static evbus_sub *queue_sub;
-static atomic_int started, refused, done, warnings, results, result_of[EVENTS];
+static atomic_int started, refused, done, results, result_of[EVENTS];
 
 static evbus *open_connected(void)
 {
@@ -89,7 +90,7 @@ static void work_into_close(void)
 static void close_when_started(int count)
 {
     expect_count(&started, count, SOON);
-    ck_assert_msg(evbus_close(bus, SOON) == 0, "%s", evbus_last_error());
+    must(evbus_close(bus, SOON) == 0);
 }
 
 static int forward(evbus_sub *sub, evbus_event *event, void *type)
@@ -143,7 +144,7 @@ static void start_stage(const struct stage *stage, pthread_t *thread)
     if (stage->from_queue) {
         queue = evbus_queue_open(bus, NULL);
         queue_sub = evbus_queue_subscribe(queue, stage->pattern, stage->options, 0);
-        ck_assert_msg(queue_sub, "%s", evbus_last_error());
+        must(queue_sub);
         ck_assert_int_eq(pthread_create(thread, NULL, forward_from_queue, NULL), 0);
     } else {
         bus_subscribe(bus, stage->pattern, stage->options, forward, "result");
@@ -453,7 +454,7 @@ static int use_the_bus(evbus_sub *sub, evbus_event *event, void *user)
     (void)sub, (void)event, (void)user;
     work_into_close();
     evbus_event *reply = evbus_request(bus, request, SOON);
-    ck_assert_msg(reply, "%s", evbus_last_error());
+    must(reply);
     ck_assert_int_eq(evbus_claim(bus, "key", 0, SOON), 1);
     ck_assert_int_eq(evbus_flush(bus, SOON), 0);
     ck_assert_int_eq(evbus_publish_event(bus, batched, EVBUS_BATCH), EVBUS_SENT_BATCH);
@@ -546,18 +547,12 @@ START_TEST(handler_that_publishes_to_itself_does_not_block_close)
 }
 END_TEST
 
-static void count_warning(int level, const char *message, void *count)
-{
-    (void)level;
-    atomic_fetch_add((atomic_int *)count, strstr(message, "taken from a queue") != NULL);
-}
-
 static evbus_sub *open_queue(const char *pattern, const char *options)
 {
-    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, &warnings), 0);
+    log_watch(bus);
     queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, pattern, options, 0);
-    ck_assert_msg(evbus_sub_wait(sub, SOON) == 0, "%s", evbus_last_error());
+    must(evbus_sub_wait(sub, SOON) == 0);
     return sub;
 }
 
@@ -578,7 +573,7 @@ START_TEST(consumer_that_publishes_to_itself_does_not_block_close)
     ck_assert_int_eq(pthread_create(&thread, NULL, publish_again_from_queue, NULL), 0);
     bus_publish(bus, "tick.0", NULL);
     close_when_started(20);
-    ck_assert_int_eq(warnings, 0);
+    ck_assert_int_eq(log_count("taken from a queue"), 0);
     end_queue(sub, thread);
 }
 END_TEST
@@ -620,7 +615,7 @@ START_TEST(idle_consumer_does_not_make_close_fail)
         expect_mode(bus, EVBUS_MODE_CLOSED, SOON);
     }
     ck_assert_int_eq(evbus_close(bus, SOON), 0);
-    ck_assert_int_eq(warnings, keeps);
+    ck_assert_int_eq(log_count("taken from a queue"), keeps);
     end_queue(sub, thread);
 }
 END_TEST
@@ -633,7 +628,7 @@ START_TEST(close_gives_up_an_idle_consumer_in_time)
     evbus_sub *sub = start_idle_consumer(_i, &thread);
     evbus_close(bus, 0);
     ck_assert_int_eq(evbus_close(bus, keeps ? 3000 : SOON), 0);
-    ck_assert_int_eq(warnings, keeps);
+    ck_assert_int_eq(log_count("taken from a queue"), keeps);
     end_queue(sub, thread);
 }
 END_TEST
@@ -719,7 +714,7 @@ START_TEST(consumer_that_never_stops_publishing_is_refused)
     expect_count(&started, 1, SOON);
     evbus_close(bus, 200);
     expect_mode(bus, EVBUS_MODE_CLOSED, SOON);
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_count("taken from a queue"), 1);
     end_queue(sub, thread);
     server_free(server);
 }
@@ -748,7 +743,7 @@ START_TEST(polling_consumer_is_woken_to_finish)
     ck_assert_int_eq(pthread_create(&thread, NULL, take_one_for_each_wakeup, NULL), 0);
     bus_publish(bus, "input", NULL);
     close_when_started(1);
-    ck_assert_int_eq(warnings, 0);
+    ck_assert_int_eq(log_count("taken from a queue"), 0);
     end_queue(sub, thread);
     server_free(server);
 }
@@ -824,7 +819,7 @@ START_TEST(wait_connected_waits_until_redis_has_the_subscription)
         struct wait wait = wait_for(SOON);
         while (evbus_wait_connected(bus, round % 2 ? 0 : SOON) != 0)
             ck_assert(wait_more(&wait));
-        ck_assert_msg(evbus_sub_wait(sub, 0) == 0, "%s", evbus_last_error());
+        must(evbus_sub_wait(sub, 0) == 0);
         pattern[strlen(pattern) - 1] = 'x';
         publish_input(bus, pattern, 10);
         expect_count(&results, 10 * (round + 1), SOON);

@@ -1,5 +1,6 @@
 /* it_thread_correlation.c - evbus_set_thread_correlation(): which events get the id, and for how
  * long. */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/failing.h"
 #include "harness/process.h"
@@ -23,7 +24,7 @@ static void start(evbus *opened)
     bus = opened;
     outputs = evbus_queue_open(bus, NULL);
     output_sub = evbus_queue_subscribe(outputs, "glob:out*", NULL, 0);
-    ck_assert_msg(output_sub && evbus_sub_wait(output_sub, SOON) == 0, "%s", evbus_last_error());
+    must(output_sub && evbus_sub_wait(output_sub, SOON) == 0);
 }
 
 static void start_local(const char *inherit)
@@ -45,7 +46,7 @@ static void set(const char *id)
 
 static void publish(evbus_event *event, int flags)
 {
-    ck_assert_msg(evbus_publish_event(bus, event, flags) > 0, "%s", evbus_last_error());
+    must(evbus_publish_event(bus, event, flags) > 0);
     evbus_event_unref(event);
 }
 
@@ -57,17 +58,10 @@ static void publish_input(void)
     publish(event, 0);
 }
 
-static evbus_event *take(void)
-{
-    evbus_event *event;
-    ck_assert_int_eq(evbus_queue_next(outputs, SOON, &event, NULL), 1);
-    return event;
-}
-
 /* `correlation` NULL: the next output starts a flow of its own. */
 static void expect_output(const char *correlation, const char *cause_id)
 {
-    evbus_event *event = take();
+    evbus_event *event = must_take(outputs);
     ck_assert_str_eq(evbus_event_correlation(event),
                      correlation ? correlation : evbus_event_id(event));
     ck_assert_pstr_eq(evbus_event_cause_id(event), cause_id);
@@ -119,7 +113,7 @@ START_TEST(batched_and_scheduled_events_keep_the_id_of_their_call)
     publish(evbus_event_new("out"), EVBUS_BATCH);
     set("second");
     publish(evbus_event_new("out"), EVBUS_BATCH);
-    evbus_event *batch = take();
+    evbus_event *batch = must_take(outputs);
     const char *members = evbus_event_data(batch, NULL);
     ck_assert_msg(strstr(members, "\"first\"") && strstr(members, "\"second\""), "%s", members);
     evbus_event_unref(batch);

@@ -16,15 +16,8 @@ enum { SOON = 10000 };
 
 static struct server *server;
 static evbus *bus;
-static atomic_int handled, released, warnings;
-static const char *warning; /* the text that `warnings` counts */
-
-static void on_log(int level, const char *line, void *user)
-{
-    (void)user;
-    if (level == EVBUS_LOG_WARNING && strstr(line, warning))
-        atomic_fetch_add(&warnings, 1);
-}
+static atomic_int handled, released;
+static const char *warning; /* part of the expected line */
 
 static void begin(const char *lines, const char *text, const char *key, const char *value)
 {
@@ -32,7 +25,7 @@ static void begin(const char *lines, const char *text, const char *key, const ch
     server = server_start(lines);
     bus = server_bus(server, "bus.name", "worker", "workers", "2", "redis.ping.interval", "100ms",
                      "lease.ttl", "60s", key, value, NULL);
-    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
+    log_watch(bus);
     expect_connected(bus, SOON);
 }
 
@@ -65,7 +58,7 @@ static void expect_degraded(evbus_sub *sub, int error, const char *reason)
     ck_assert(contains_take(evbus_metrics_text(bus), "evbus_healthy{bus=\"worker\"} 0\n"));
     ck_assert_int_eq(evbus_mode(bus), EVBUS_MODE_HYBRID);
     ck_assert_int_eq(evbus_ready(bus), 1);
-    expect_count(&warnings, 1, SOON);
+    EXPECT_SOON(log_warnings(warning) >= 1);
 }
 
 static void expect_healthy(evbus_sub *sub)
@@ -105,7 +98,7 @@ START_TEST(refused_group_connection_degrades)
     expect_healthy(sub);
     bus_publish(bus, "job", NULL);
     expect_count(&handled, 1, SOON);
-    ck_assert_int_eq(atomic_load(&warnings), 2); /* the failure, and its end */
+    ck_assert_int_eq(log_warnings(warning), 2); /* the failure, and its end */
     end();
 }
 END_TEST
@@ -148,7 +141,7 @@ START_TEST(pattern_groups_need_no_descriptors)
         bus_publish(bus, name, NULL);
     }
     expect_count(&handled, GROUPS, SOON);
-    ck_assert_int_eq(atomic_load(&warnings), 0);
+    ck_assert_int_eq(log_warnings(warning), 0);
     ck_assert_int_eq(setrlimit(RLIMIT_NOFILE, &before), 0);
     end();
 }

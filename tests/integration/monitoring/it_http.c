@@ -24,11 +24,6 @@ static void teardown(void)
     server_free(server);
 }
 
-static bool is_degraded(void *bus)
-{
-    return evbus_mode(bus) == EVBUS_MODE_DEGRADED;
-}
-
 /* The process lives on, and gets traffic unless it needs Redis. */
 START_TEST(outage)
 {
@@ -36,7 +31,7 @@ START_TEST(outage)
                             _i ? "yes" : "no", NULL);
     ck_assert_int_eq(evbus_wait_connected(bus, suite_patience(SOON)), 0);
     server_kill(server);
-    ck_assert(until(is_degraded, bus, SOON));
+    EXPECT_SOON(evbus_mode(bus) == EVBUS_MODE_DEGRADED);
     http_expect(port, "GET /health/live", "200 OK", "true");
     http_expect(port, "GET /health/ready", _i ? " 503 " : "200 OK", _i ? "false" : "true");
     http_expect(port, "GET /health", _i ? " 503 " : "200 OK", _i ? "unhealthy" : "degraded");

@@ -9,14 +9,6 @@
 #include "harness/until.h"
 #include <string.h>
 
-static atomic_int warnings;
-
-static void count_warning(int level, const char *line, void *text)
-{
-    if (level == EVBUS_LOG_WARNING && strstr(line, text))
-        atomic_fetch_add(&warnings, 1);
-}
-
 /* ---- releases without a result ---- */
 
 static _Atomic int64_t clock_ms = 1;
@@ -33,7 +25,7 @@ static void open_queue(void)
 {
     evb_clock_set(NULL, read_clock_us);
     local_bus = bus_with(NULL);
-    evbus_set_log(local_bus, EVBUS_LOG_WARNING, count_warning, "payment was released without");
+    log_watch(local_bus);
     queue = evbus_queue_open(local_bus, NULL);
     payments = evbus_queue_subscribe(queue, "payment", "ack=explicit concurrency=2 key=none", 0);
     bus_publish(local_bus, "payment", "1");
@@ -47,33 +39,26 @@ static void free_queue(void)
     bus_end(local_bus);
 }
 
-static evbus_event *take(void)
-{
-    evbus_event *event;
-    ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
-    return event;
-}
-
 static void release_times(int count)
 {
     for (int i = 0; i < count; i++)
-        evbus_event_unref(take());
+        evbus_event_unref(must_take(queue));
 }
 
 START_TEST(thousandth_release_warns_once_a_minute)
 {
     release_times(999);
-    ck_assert_int_eq(warnings, 0);
+    ck_assert_int_eq(log_warnings("payment was released without"), 0);
     clock_ms += 9000;
     release_times(1);
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_warnings("payment was released without"), 1);
 
     clock_ms += 30000;
     release_times(1000);
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_warnings("payment was released without"), 1);
     clock_ms += 30000;
     release_times(1000);
-    ck_assert_int_eq(warnings, 2);
+    ck_assert_int_eq(log_warnings("payment was released without"), 2);
 }
 END_TEST
 
@@ -81,12 +66,12 @@ START_TEST(alternating_events_are_counted_separately)
 {
     bus_publish(local_bus, "payment", "2");
     for (int i = 0; i < 1000; i++) {
-        ck_assert_int_eq(warnings, 0);
-        evbus_event *first = take(), *second = take();
+        ck_assert_int_eq(log_warnings("payment was released without"), 0);
+        evbus_event *first = must_take(queue), *second = must_take(queue);
         evbus_event_unref(first);
         evbus_event_unref(second);
     }
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_warnings("payment was released without"), 1);
 }
 END_TEST
 
@@ -96,21 +81,21 @@ START_TEST(slow_releases_and_those_of_other_events_do_not_warn)
     clock_ms += 11000;
     release_times(600);
 
-    must_ack(take());
+    must_ack(must_take(queue));
     bus_publish(local_bus, "payment", "2");
     release_times(600);
-    ck_assert_int_eq(warnings, 0);
+    ck_assert_int_eq(log_warnings("payment was released without"), 0);
 }
 END_TEST
 
 START_TEST(returning_does_not_warn)
 {
     for (int i = 0; i < 1001; i++) {
-        evbus_event *event = take();
+        evbus_event *event = must_take(queue);
         ck_assert_int_eq(evbus_event_return(event), 0);
         evbus_event_unref(event);
     }
-    ck_assert_int_eq(warnings, 0);
+    ck_assert_int_eq(log_warnings("payment was released without"), 0);
 }
 END_TEST
 
@@ -136,16 +121,16 @@ START_TEST(only_a_duplicate_with_other_data_warns)
     atomic_int handled = 0;
     struct server *server = server_start(NULL);
     evbus *bus = server_bus(server, NULL);
-    evbus_set_log(bus, EVBUS_LOG_WARNING, count_warning, "odds was dropped as a duplicate");
+    log_watch(bus);
     must_subscribe(bus, "odds", "deliver=inline", handle_count, &handled);
 
     send_times(server, messages[_i].first, 3);
     expect_stat(bus, "duplicates", 2, SOON);
-    ck_assert_int_eq(warnings, 0);
+    ck_assert_int_eq(log_warnings("odds was dropped as a duplicate"), 0);
 
     send_times(server, messages[_i].changed, 3);
     expect_stat(bus, "duplicates", 5, SOON);
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_warnings("odds was dropped as a duplicate"), 1);
     ck_assert_int_eq(handled, 1);
     bus_end(bus);
     server_free(server);

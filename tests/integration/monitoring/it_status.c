@@ -30,7 +30,7 @@ static evbus *connected(evbus *bus)
 static json_t *list_of(evbus *bus, int wait_ms)
 {
     char *text = evbus_services_json(bus, wait_ms);
-    ck_assert_msg(text, "%s", evbus_last_error());
+    must(text);
     json_t *list = json_loads(text, JSON_REJECT_DUPLICATES, NULL);
     ck_assert_msg(list, "%s", text);
     evbus_string_free(text);

@@ -27,7 +27,7 @@ static void on_log(int level, const char *line, void *user)
 
 static void watch(evbus *opened)
 {
-    ck_assert_msg(opened != NULL, "%s", evbus_last_error());
+    must(opened != NULL);
     bus = opened;
     warnings[0] = '\0';
     ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);

@@ -67,8 +67,8 @@ static pthread_t consumer;
 static const struct worker *worker;
 static atomic_int fan_out;
 static int (*publish)(evbus_event *input);
-static atomic_int calls, calls_of[INPUTS_MAX], warnings;
-static const char *warning; /* counted in `warnings` */
+static atomic_int calls, calls_of[INPUTS_MAX];
+static const char *warning; /* part of the expected line */
 
 static int publish_plain(evbus_event *input)
 {
@@ -97,7 +97,7 @@ static int handle(evbus_sub *of, evbus_event *input, void *user)
     int rc = 0;
     for (int i = 0; i < fan_out && rc >= 0; i++)
         rc = publish(input);
-    ck_assert_msg(rc >= 0 || (rc == EVBUS_EFULL && refusal), "%s", evbus_last_error());
+    must(rc >= 0 || (rc == EVBUS_EFULL && refusal));
     atomic_fetch_add(&calls_of[strtol(evbus_event_data(input, NULL), NULL, 10)], 1);
     atomic_fetch_add(&calls, 1);
     return rc < 0 ? refusal->result : 0;
@@ -118,18 +118,11 @@ static void *consume(void *unused)
     return unused;
 }
 
-static void on_log(int level, const char *line, void *user)
-{
-    (void)level, (void)user;
-    if (warning && strstr(line, warning))
-        atomic_fetch_add(&warnings, 1);
-}
-
 static void start(const struct worker *which, evbus *on)
 {
     worker = which;
     bus = on;
-    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
+    log_watch(bus);
     queue = worker->pull ? evbus_queue_open(bus, NULL) : NULL;
     sub = queue ? evbus_queue_subscribe(queue, "job", worker->options, 0)
                 : evbus_subscribe(bus, "job", worker->options, handle, NULL);
@@ -140,7 +133,7 @@ static void start(const struct worker *which, evbus *on)
 
 static void stop(void)
 {
-    ck_assert_msg(evbus_close(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(evbus_close(bus, suite_patience(SOON)) == 0);
     if (queue)
         pthread_join(consumer, NULL);
     evbus_unsubscribe(sub);
@@ -206,7 +199,8 @@ static void set_up(void)
     publish = publish_for;
     warning = NULL;
     refusal = NULL;
-    calls = warnings = 0;
+    calls = 0;
+    log_clear();
     for (int i = 0; i < INPUTS_MAX; i++)
         calls_of[i] = 0;
 }
@@ -400,7 +394,7 @@ START_TEST(input_is_redelivered_after_an_overflow)
     expect_count(&calls_of[1], 2, SOON);
     expect_stat(target, "acked", 20 + 15, SOON);
     stop();
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_count(warning), 1);
     restart(&kind, 2);
     ck_assert_int_eq(calls_of[0], 1);
     ck_assert_int_eq(calls_of[1], 2);
@@ -458,7 +452,7 @@ START_TEST(follow_ups_expire_during_close_and_the_input_stays)
     ck_assert_int_eq(evbus_close(target, suite_patience(SOON)), 0);
     ck_assert_int_eq(evbus_stat(target, "expired"), 1);
     expect_count(&calls, 2, SOON);
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_count(warning), 1);
     stop();
 }
 END_TEST
@@ -499,7 +493,7 @@ START_TEST(blocked_subscription_is_degraded_and_does_not_hold_up_closing)
     send_inputs(0, 3);
     ck_assert(until(health_says, "job starts no events until Redis accepts", SOON));
     stop();
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_count(warning), 1);
     restart(&kind, 3);
     ck_assert_int_eq(calls, 1 + 3 + 1);
 }
@@ -544,7 +538,7 @@ START_TEST(second_consumer_of_a_durable_queue_gets_a_warning)
     evbus_event *event;
     bus = open_bus(NULL, NULL);
     warning = "on one thread, or use ack=explicit";
-    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
+    log_watch(bus);
     queue = evbus_queue_open(bus, NULL);
     sub = evbus_queue_subscribe(queue, "job", "durable=d", 0);
     must_confirm(sub);
@@ -552,7 +546,7 @@ START_TEST(second_consumer_of_a_durable_queue_gets_a_warning)
     ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
     ck_assert_int_eq(pthread_create(&consumer, NULL, pull_once, NULL), 0);
     pthread_join(consumer, NULL);
-    expect_count(&warnings, 1, SOON);
+    EXPECT_SOON(log_count(warning) >= 1);
     evbus_event_unref(event);
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
@@ -715,7 +709,7 @@ START_TEST(unwritable_file_loses_no_follow_up_and_is_reported)
     expect_stat(target, "acked", fan_out, SOON);
     ck_assert_int_eq(publish_large(NULL), EVBUS_ESYS);
     ck_assert(health_says("degraded") && health_says("cannot write"));
-    expect_count(&warnings, 1, SOON);
+    EXPECT_SOON(log_count(warning) >= 1);
     ck_assert_int_eq(setrlimit(RLIMIT_FSIZE, &usual), 0);
     ck_assert_int_gt(publish_large(NULL), 0);
     ck_assert(!health_says("cannot write"));
@@ -745,7 +739,7 @@ START_TEST(call_that_alone_overflows_is_reported_and_not_repeated)
     warning = "one call published more than the outbox holds";
     start(&kind, target = open_bus("outbox.events", "20"));
     send_inputs(0, 1);
-    expect_count(&warnings, 1, SOON);
+    EXPECT_SOON(log_count(warning) >= 1);
     ck_assert_int_eq(evbus_stat(bus, "evicted"), 30);
     stop();
     restart(&kind, 1);

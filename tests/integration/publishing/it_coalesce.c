@@ -253,8 +253,7 @@ START_TEST(resent_jobs_are_stored_once)
     ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
     middle_mute(middle);
     publish_jobs(2, JOBS);
-    for (struct wait w = wait_for(SOON); recorder_received(&seen) < 2;)
-        ck_assert(wait_more(&w));
+    EXPECT_SOON(recorder_received(&seen) >= 2);
     middle_cut(middle);
     publish_jobs(JOBS + 1, 2 * JOBS);
     ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);

@@ -159,8 +159,7 @@ START_TEST(id_expires_without_a_publisher)
     evbus *bus = open_with("publish.dedup", "50ms");
     ck_assert(!is_duplicate(bus, "t", "a"));
     bus_end(bus);
-    for (struct wait w = wait_for(SOON); server_command(server, "EXISTS %s", KEY) != 0;)
-        ck_assert(wait_more(&w));
+    EXPECT_SOON(server_command(server, "EXISTS %s", KEY) == 0);
     bus = open_with(NULL, NULL);
     ck_assert(!is_duplicate(bus, "t", "a"));
     ck_assert_int_gt(server_command(server, "PTTL %s", KEY), 3000000);

@@ -66,18 +66,12 @@ static bool has_passed(void *deadline_ms)
     return now_wall_us() / 1000 > *(int64_t *)deadline_ms;
 }
 
-static bool is_settled(void *unused)
-{
-    (void)unused;
-    return server_command(server, "XLEN " STREAM) == 0 &&
-           server_command(server, "EVAL %s 0", "return #redis.call('KEYS', '*claim*c:*late*')") ==
-               0;
-}
-
 static void expect_dropped_once(void)
 {
     expect_stat(bus, "late_requests", 1, SOON);
-    ck_assert(until(is_settled, NULL, SOON));
+    EXPECT_SOON(
+        server_command(server, "XLEN " STREAM) == 0 &&
+        server_command(server, "EVAL %s 0", "return #redis.call('KEYS', '*claim*c:*late*')") == 0);
     ck_assert_int_eq(evbus_stat(bus, "late_requests"), 1);
     ck_assert_int_eq(late_calls, 0);
 }
@@ -148,7 +142,9 @@ START_TEST(entry_without_an_event)
 {
     must_subscribe(bus, "price", "group=g", handle, NULL);
     server_command(server, "XADD " STREAM " * other field");
-    ck_assert(until(is_settled, NULL, SOON));
+    EXPECT_SOON(
+        server_command(server, "XLEN " STREAM) == 0 &&
+        server_command(server, "EVAL %s 0", "return #redis.call('KEYS', '*claim*c:*late*')") == 0);
     ck_assert_int_eq(evbus_stat(bus, "decode_errors"), 1);
 }
 END_TEST

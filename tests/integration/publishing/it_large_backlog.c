@@ -100,7 +100,7 @@ START_TEST(acknowledgements_in_parts)
     evbus_event *event[SOME];
     evbus_queue *queue = evbus_queue_open(bus, "bytes=64MiB");
     evbus_sub *sub = evbus_queue_subscribe(queue, "job.*", "group=g ack=call", 0);
-    ck_assert_msg(sub && evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(sub && evbus_sub_wait(sub, suite_patience(SOON)) == 0);
     publish(1, SOME, SIZE, 0);
     for (int i = 0; i < SOME; i++)
         ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event[i], NULL), 1);

@@ -50,7 +50,7 @@ static void publish_later(evbus *bus, const char *type, int number, int64_t ms)
     ck_assert_int_eq(evbus_event_set_id(event, id), 0);
     ck_assert_int_eq(evbus_event_set_delay(event, ms), 0);
     int sent = evbus_publish_event(bus, event, 0);
-    ck_assert_msg(sent > 0, "%s", evbus_last_error());
+    must(sent > 0);
     evbus_event_unref(event);
 }
 

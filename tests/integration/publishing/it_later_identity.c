@@ -1,6 +1,7 @@
 /* it_later_identity.c - a scheduled event keeps its type, id, format and order, whichever bus or
  * master publishes it, and beside the data and the scripts of version 0.1.0. */
 #include "base/clock.h"
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/recorder.h"
 #include "harness/soon.h"
@@ -45,7 +46,7 @@ static evbus_event *event_with_id(const char *type, const char *id, int number)
 
 static void send_event(evbus *from, evbus_event *event)
 {
-    ck_assert_msg(evbus_publish_event(from, event, 0) > 0, "%s", evbus_last_error());
+    must(evbus_publish_event(from, event, 0) > 0);
     evbus_event_unref(event);
 }
 
@@ -58,7 +59,7 @@ static void schedule(evbus *from, const char *type, const char *id, int number, 
 
 static void flush(evbus *from)
 {
-    ck_assert_msg(evbus_flush(from, SOON) == 0, "%s", evbus_last_error());
+    must(evbus_flush(from, SOON) == 0);
 }
 
 static void expect_received(long count)

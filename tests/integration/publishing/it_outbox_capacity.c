@@ -1,4 +1,5 @@
 /* it_outbox_capacity.c - with the default settings, the outbox holds what the README says. */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -26,7 +27,7 @@ START_TEST(small_events_outlast_an_outage)
     for (int i = 0; i < count; i++)
         bus_publish(bus, "order.created", "{\"id\":123456}");
     server_run(server);
-    ck_assert_msg(evbus_flush(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(evbus_flush(bus, suite_patience(SOON)) == 0);
     ck_assert_int_eq(evbus_stat(bus, "acked"), count);
     ck_assert_int_eq(server_command(server, "XLEN evbus:history:{0}"), count);
     bus_end(bus);

@@ -20,12 +20,6 @@ enum { TYPES = 6, EACH = 20 };
 static const char *const types[TYPES] = {"a.b", "b", "shop:order", "c.d", "e/f", "events:g"};
 static char file[200], nowhere[200], no_cluster[64];
 static struct recorder seen;
-static atomic_int warnings;
-
-static void on_log(int level, const char *line, void *word)
-{
-    atomic_fetch_add(&warnings, level <= EVBUS_LOG_WARNING && strstr(line, word));
-}
 
 static void begin(void)
 {
@@ -274,12 +268,12 @@ END_TEST
 /* Without a file, with a drained one, and with a backlog whose owner holds the lock. */
 START_TEST(local_only_bus_warns_of_a_backlog)
 {
-    evbus_set_log(NULL, EVBUS_LOG_WARNING, on_log, "events are not sent");
+    log_watch(NULL);
     evbus *owner = _i ? OFFLINE(nowhere, NULL) : NULL;
     if (_i == 2)
         publish(owner, 0, 1, EACH);
     bus_end(OFFLINE(nowhere, "bus.mode", "local-only", NULL));
-    ck_assert_int_eq(warnings, _i == 2);
+    ck_assert_int_eq(log_count("events are not sent"), _i == 2);
     ck_assert_int_eq(access(file, F_OK), _i ? 0 : -1);
     if (owner)
         bus_end(owner);
@@ -356,10 +350,10 @@ START_TEST(sent_by_changed_settings)
     for (int type = 0; type < TYPES; type++)
         bus_subscribe(to, types[type], type % 2 ? "group=g" : NULL, recorder_handle, &seen);
     expect_connected(to, SOON);
-    evbus_set_log(NULL, EVBUS_LOG_WARNING, on_log, "120 events were published with another");
+    log_watch(NULL);
     evbus *from = bus_with("redis.url", url, "outbox.file", file, change->key, change->after, NULL);
     expect_all(TYPES, EACH);
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_count("120 events were published with another"), 1);
     bus_end(from);
     bus_end(to);
     if (server)
@@ -441,19 +435,18 @@ END_TEST
 
 START_TEST(truncated_while_open)
 {
-    evbus_set_log(NULL, EVBUS_LOG_WARNING, on_log, "truncated the file");
+    log_watch(NULL);
     evbus *bus = OFFLINE(nowhere, "outbox.sync", _i ? "interval" : "none", NULL);
     publish(bus, 0, 1, EACH);
     ck_assert_int_eq(truncate(file, 0), 0);
     publish(bus, 0, EACH + 1, 2 * EACH);
     if (_i)
-        expect_count(&warnings, 1, SOON);
+        EXPECT_SOON(log_count("truncated the file") >= 1);
     bus_end(bus);
-    ck_assert_int_eq(warnings, 1);
-    evbus_set_log(NULL, EVBUS_LOG_WARNING, on_log, "about 20 events are damaged");
+    ck_assert_int_eq(log_count("truncated the file"), 1);
     bus = OFFLINE(nowhere, NULL);
     ck_assert_int_eq(evbus_stat(bus, "outbox_events"), EACH);
-    ck_assert_int_eq(warnings, 2);
+    ck_assert_int_eq(log_count("about 20 events are damaged"), 1);
     ck_assert_int_eq(evbus_stat(bus, "failed_redis"), EACH);
     expect_accounts(bus);
     bus_end(bus);

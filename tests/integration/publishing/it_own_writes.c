@@ -58,7 +58,7 @@ static void schedule_in(const char *type, const char *id, const char *json, int6
     evbus_event_set_id(event, id);
     evbus_event_set_json(event, json, strlen(json));
     evbus_event_set_delay(event, ms);
-    ck_assert_msg(evbus_publish_event(bus, event, 0) > 0, "%s", evbus_last_error());
+    must(evbus_publish_event(bus, event, 0) > 0);
     evbus_event_unref(event);
 }
 
@@ -69,7 +69,7 @@ static void schedule(const char *id, const char *json)
 
 static void flush(void)
 {
-    ck_assert_msg(evbus_flush(bus, SOON) == 0, "%s", evbus_last_error());
+    must(evbus_flush(bus, SOON) == 0);
 }
 
 static void on_done(int result, void *slot)

@@ -33,7 +33,7 @@ static void subscribe_queue(const char *limits, const char *options)
 {
     queue = evbus_queue_open(bus, limits);
     pulled = evbus_queue_subscribe(queue, "t", options, 0);
-    ck_assert_msg(pulled != NULL, "%s", evbus_last_error());
+    must(pulled != NULL);
 }
 
 static void fill(int count)

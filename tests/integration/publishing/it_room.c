@@ -51,8 +51,7 @@ static int (*work)(evbus_event *input); /* negative: the handler fails */
 static atomic_int calls, failures, done, done_of[INPUTS + 1], order[INPUTS];
 static atomic_bool is_fed; /* no more inputs are needed */
 static int64_t began_us;
-static atomic_int warnings;
-static const char *warning; /* counted in `warnings` */
+static const char *warning; /* part of the expected line */
 
 static int number_of(const evbus_event *input)
 {
@@ -68,7 +67,7 @@ static int publish_some(evbus_event *input, int count)
         rc = publish(target, next, flags);
         evbus_event_unref(next);
     }
-    ck_assert_msg(rc >= 0 || rc == EVBUS_EFULL, "%s", evbus_last_error());
+    must(rc >= 0 || rc == EVBUS_EFULL);
     return rc;
 }
 
@@ -103,12 +102,6 @@ static void *consume(void *unused)
     return unused;
 }
 
-static void on_log(int level, const char *line, void *user)
-{
-    (void)level, (void)user;
-    warnings += warning && strstr(line, warning);
-}
-
 static evbus *open_bus(struct server *at, const char *key, const char *value)
 {
     return server_bus(at, "bus.mode", "hybrid", "workers", "4", "lease.ttl", "1m", "outbox.events",
@@ -118,7 +111,7 @@ static evbus *open_bus(struct server *at, const char *key, const char *value)
 static void start(const char *options, evbus *on)
 {
     bus = on;
-    ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL), 0);
+    log_watch(bus);
     queue = strstr(options, "ack=") ? evbus_queue_open(bus, NULL) : NULL;
     sub = queue ? evbus_queue_subscribe(queue, pattern, options, 0)
                 : evbus_subscribe(bus, pattern, options, handle, NULL);
@@ -129,7 +122,7 @@ static void start(const char *options, evbus *on)
 
 static void stop(void)
 {
-    ck_assert_msg(evbus_close(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(evbus_close(bus, suite_patience(SOON)) == 0);
     if (queue)
         pthread_join(consumer, NULL);
     if (is_drained)
@@ -161,7 +154,7 @@ static evbus *open_with_backlog(void)
                         "publish.wait", "1ms", NULL);
     backlog = evbus_queue_open(target, "size=10");
     audit = evbus_queue_subscribe(backlog, "next", NULL, 0);
-    ck_assert_msg(audit, "%s", evbus_last_error());
+    must(audit);
     return target;
 }
 
@@ -212,7 +205,8 @@ static void set_up(void)
     work = publish_all;
     publish = evbus_publish_event;
     warning = NULL;
-    calls = failures = done = warnings = 0;
+    calls = failures = done = 0;
+    log_clear();
     is_fed = false;
     for (int i = 0; i < INPUTS; i++)
         done_of[i] = 0;
@@ -238,7 +232,7 @@ static void run_with_full_backlog(const char *options)
     expect_pause();
     start_draining();
     expect_each_done_once(INPUTS);
-    ck_assert_int_ge(warnings, 1);
+    ck_assert_int_ge(log_count(warning), 1);
     stop();
 }
 
@@ -396,12 +390,6 @@ static int fail_the_first_input(evbus_event *input)
     return number_of(input) == 0 ? -1 : 0;
 }
 
-static bool is_first_input_over(void *unused)
-{
-    (void)unused;
-    return evbus_stat(bus, "group_dead") == 1;
-}
-
 /* The receiver stays full. The other inputs show that the handler does not depend on it. */
 START_TEST(optional_receiver_does_not_stop_the_subscription)
 {
@@ -411,7 +399,7 @@ START_TEST(optional_receiver_does_not_stop_the_subscription)
     send_inputs(0, INPUTS);
     expect_count(&done, INPUTS - 1, SOON);
     if (strstr(workers[_i], "group="))
-        ck_assert(until(is_first_input_over, NULL, SOON));
+        EXPECT_SOON(evbus_stat(bus, "group_dead") == 1);
     stop();
 }
 END_TEST
@@ -483,8 +471,7 @@ START_TEST(pull_of_several_jobs_gets_smaller)
     must_confirm(sub);
     send_inputs(0, INPUTS);
     fan_out = 8;
-    for (struct wait wait = wait_for(SOON); evbus_queue_stat(queue, "queued") < INPUTS;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(evbus_queue_stat(queue, "queued") >= INPUTS);
     while (done < INPUTS && evbus_stat(bus, "group_dead") == 0) {
         ck_assert_int_ge(n = evbus_queue_next_many(queue, 100, events, NULL, INPUTS), 0);
         server_stop(server);
@@ -649,7 +636,7 @@ START_TEST(call_that_alone_overflows_the_outbox_is_buried)
     expect_stat(bus, "group_dead", 1, SOON);
     stop();
     ck_assert_int_le(calls, _i ? 4 : 1); /* only follow-ups are counted in every run */
-    ck_assert_int_eq(warnings, 1);
+    ck_assert_int_eq(log_count(warning), 1);
 }
 END_TEST
 
@@ -690,7 +677,7 @@ START_TEST(call_that_alone_overflows_a_backlog_ends_in_busy_traffic)
     ck_assert_int_eq(pthread_create(&feeder, NULL, feed, NULL), 0);
     expect_count(&calls, 20, SOON);
     send_inputs(0, 1);
-    expect_count(&warnings, 1, SOON);
+    EXPECT_SOON(log_count(warning) >= 1);
     is_fed = true;
     pthread_join(feeder, NULL);
     stop();
@@ -899,7 +886,7 @@ static void start_holder(const char *options)
 {
     bus = open_with_backlog();
     sub = evbus_subscribe(bus, "job.run", options, refuse_one, NULL);
-    ck_assert_msg(sub, "%s", evbus_last_error());
+    must(sub);
 }
 
 static bool has_run_all(void *unused)

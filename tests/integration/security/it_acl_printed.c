@@ -4,6 +4,7 @@
  * have installed them.
  */
 #include "base/list.h"
+#include "harness/must.h"
 #include "fixtures/acl.h"
 
 #define WAIT suite_patience(SOON)
@@ -92,7 +93,7 @@ static void expect_reply(evbus *from, evbus *to, const char *type)
     evbus_event *request = evbus_event_new(type);
     expect_subscribed(bus_subscribe(to, type, NULL, reply, to), NULL);
     evbus_event *answer = evbus_request(from, request, WAIT);
-    ck_assert_msg(answer != NULL, "%s", evbus_last_error());
+    must(answer != NULL);
     evbus_event_unref(answer);
     evbus_event_unref(request);
 }
@@ -220,11 +221,6 @@ static int lead(void)
     return subscribe_with(bus, "task.run", "leader=l", handle_count);
 }
 
-static bool leads(void *candidate)
-{
-    return evbus_sub_stat(candidate, "leading") > 0;
-}
-
 /* With a lease of an hour, only an orderly hand-over lets the other bus lead. */
 static void hand_over(void)
 {
@@ -232,7 +228,7 @@ static void hand_over(void)
     expect_next_event();
     other_subscribes("task.run", "leader=l");
     bus_unsubscribe(first);
-    ck_assert(until(leads, sub, SOON));
+    EXPECT_SOON(evbus_sub_stat(sub, "leading") > 0);
     expect_next_event();
 }
 
@@ -291,9 +287,9 @@ static int pause_group(void)
 static void purge_limit_and_resume(void)
 {
     other_publishes();
-    ck_assert_msg(evbus_group_purge(bus, "task.run", "g", WAIT) >= 0, "%s", evbus_last_error());
-    ck_assert_msg(evbus_group_limit(bus, "task.run", "g", 9, WAIT) >= 0, "%s", evbus_last_error());
-    ck_assert_msg(evbus_group_resume(bus, "task.run", "g", WAIT) == 1, "%s", evbus_last_error());
+    must(evbus_group_purge(bus, "task.run", "g", WAIT) >= 0);
+    must(evbus_group_limit(bus, "task.run", "g", 9, WAIT) >= 0);
+    must(evbus_group_resume(bus, "task.run", "g", WAIT) == 1);
     expect_next_event();
 }
 
@@ -306,7 +302,7 @@ static int schedule(void)
 static void cancel_and_publish_when_due(void)
 {
     ck_assert_int_eq(evbus_close(other, WAIT), 0);
-    ck_assert_msg(evbus_cancel(bus, "task.run", "late", WAIT) == 1, "%s", evbus_last_error());
+    must(evbus_cancel(bus, "task.run", "late", WAIT) == 1);
     ck_assert_msg(subscribe_plain() == 0 && publish("soon", 20) == 0, "%s", message);
     expect_one();
 }
@@ -581,7 +577,7 @@ static void use(const struct row *row, enum feature feature, const char *history
     ck_assert_msg(features[feature].begin() == 0, "%s: %s", features[feature].name, message);
     if (features[feature].finish)
         features[feature].finish();
-    ck_assert_msg(evbus_close(bus, WAIT) == 0, "%s", evbus_last_error());
+    must(evbus_close(bus, WAIT) == 0);
     close_buses();
 }
 

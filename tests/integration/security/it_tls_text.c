@@ -1,5 +1,6 @@
 /* it_tls_text.c - certificates and keys as PEM text, in a bus and in evbus doctor. */
 #include "base/list.h"
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/program.h"
 #include "harness/soon.h"
@@ -107,7 +108,7 @@ static void expect_text(const char *text, const char *part)
 static evbus *open_bus(void)
 {
     evbus *bus = evbus_open_env(NULL, "");
-    ck_assert_msg(bus, "%s", evbus_last_error());
+    must(bus);
     return bus;
 }
 
@@ -311,7 +312,7 @@ START_TEST(text_in_a_settings_file_overrides_an_unusable_variable)
     ck_assert_int_eq(load_ca_from_file(config, "\\n"), 0);
     ck_assert_int_eq(evbus_config_load_env(config, NULL), 0);
     evbus *bus = evbus_open(config);
-    ck_assert_msg(bus, "%s", evbus_last_error());
+    must(bus);
     expect_connected(bus, SOON);
     bus_end(bus);
     evbus_config_free(config);

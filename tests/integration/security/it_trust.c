@@ -234,8 +234,7 @@ START_TEST(flush_soon_after_reading_future_positions)
     ck_assert_int_ge(server_command(server, "FLUSHALL"), 0);
     if (beats_after_flush) {
         ck_assert_int_ge(evbus_clock_advance(BEAT_MS, NULL, NULL), 0);
-        for (struct wait w = wait_for(SOON); server_command(server, "EXISTS " STREAM_STATE) != 1;)
-            ck_assert(wait_more(&w));
+        EXPECT_SOON(server_command(server, "EXISTS " STREAM_STATE) == 1);
     }
     publish(10, 0);
     ck_assert_int_ge(evbus_clock_advance(BEAT_MS, NULL, NULL), 0);

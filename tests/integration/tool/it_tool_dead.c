@@ -30,7 +30,7 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
 static int letters(void)
 {
     evbus_list *list = evbus_history(bus, "dead=yes", suite_patience(SOON));
-    ck_assert_msg(list != NULL, "%s", evbus_last_error());
+    must(list != NULL);
     int count = evbus_list_count(list);
     evbus_list_free(list);
     return count;

@@ -21,7 +21,7 @@ static void expect_answer(evbus *bus)
 {
     evbus_event *question = evbus_event_new("ping");
     evbus_event *reply = evbus_request(bus, question, suite_patience(SOON));
-    ck_assert_msg(reply != NULL, "%s", evbus_last_error());
+    must(reply != NULL);
     evbus_event_unref(question);
     evbus_event_unref(reply);
 }
@@ -130,19 +130,12 @@ START_TEST(several_masters)
 }
 END_TEST
 
-static void count_remedies(int level, const char *line, void *count)
-{
-    (void)level;
-    if (strstr(line, "claims are refused") && strstr(line, "redis-cluster://"))
-        atomic_fetch_add((atomic_int *)count, 1);
-}
-
 START_TEST(claims_on_one_of_several_masters_degrade_health)
 {
-    atomic_int handled = 0, remedies = 0;
+    atomic_int handled = 0;
     cluster_start(&cluster, 2, false);
     evbus *bus = server_bus(cluster.node[0], NULL);
-    evbus_set_log(bus, EVBUS_LOG_WARNING, count_remedies, &remedies);
+    log_watch(bus);
     bus_subscribe(bus, "t", "claim=yes", handle_count, &handled);
     expect_connected(bus, SOON);
     char *health = evbus_health_json(bus);
@@ -150,7 +143,7 @@ START_TEST(claims_on_one_of_several_masters_degrade_health)
                   "%s", health);
     evbus_string_free(health);
     bus_publish(bus, "t", "{}");
-    expect_count(&remedies, 1, SOON);
+    EXPECT_SOON(log_count("claims are refused", "redis-cluster://") >= 1);
     bus_end(bus);
     cluster_free(&cluster);
 }

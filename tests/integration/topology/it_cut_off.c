@@ -34,7 +34,7 @@ static void publish(evbus *bus, const char *type, int flags, int delay_ms)
         ck_assert_int_eq(evbus_event_set_delay(event, delay_ms), 0);
     ck_assert_int_gt(evbus_publish_event(bus, event, flags), 0);
     evbus_event_unref(event);
-    ck_assert_msg(evbus_flush(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(evbus_flush(bus, suite_patience(SOON)) == 0);
 }
 
 static void join(evbus *bus, atomic_int *handled)
@@ -56,8 +56,7 @@ static void outlast_window(evbus *bus, struct server *master, bool publishes)
     for (int step = 0; step < 30; step++) {
         long long beats = server_calls(master, "hello");
         ck_assert_int_ge(evbus_clock_advance(500, NULL, NULL), 0);
-        for (struct wait w = wait_for(SOON); server_calls(master, "hello") == beats;)
-            ck_assert(wait_more(&w));
+        EXPECT_SOON(server_calls(master, "hello") != beats);
         if (publishes)
             publish(bus, "tick", EVBUS_NO_HISTORY, 0);
     }
@@ -139,8 +138,7 @@ START_TEST(heartbeat_precedes_the_trial_write_in_a_pause)
     await_calls(master, "set", 1);
 
     command(master, "CLIENT PAUSE 100000 WRITE");
-    for (struct wait w = wait_for(SOON); !has_client_with(master, " flags=b");)
-        ck_assert(wait_more(&w));
+    EXPECT_SOON(has_client_with(master, " flags=b"));
     ck_assert(!has_client_with(master, " cmd=set "));
 
     command(master, "CLIENT UNPAUSE");
@@ -216,15 +214,14 @@ START_TEST(new_bus_waits_for_a_master_that_two_sentinels_name)
     server_stop(sentinels[_i + 1]);
     evbus *bus = bus_with("sentinel.hosts", hosts, "reconnect.backoff.max", "200ms", NULL);
     bus_publish(bus, "event", "1");
-    for (struct wait w = wait_for(SOON); evbus_stat(bus, "connect_errors") == 0;)
-        ck_assert(wait_more(&w));
+    EXPECT_SOON(evbus_stat(bus, "connect_errors") != 0);
     server_continue(sentinels[_i + 1]);
     for (struct wait w = wait_for(SOON); evbus_stat(bus, "connect_errors") < 10;) {
         ck_assert_int_eq(server_command(former, "DBSIZE"), 0);
         ck_assert(wait_more(&w));
     }
     server_run(master);
-    ck_assert_msg(evbus_flush(bus, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(evbus_flush(bus, suite_patience(SOON)) == 0);
     ck_assert_int_eq(server_command(master, "XLEN evbus:history:{0}"), 1);
     bus_end(bus);
     for (int i = 0; i < 3; i++)
@@ -246,7 +243,7 @@ START_TEST(short_program_publishes_without_a_second_sentinel)
         server_stop(second);
     evbus *bus = open_with_sentinels(first, _i == HIDDEN ? first : second);
     bus_publish(bus, "event", "1");
-    ck_assert_msg(evbus_close(bus, suite_stretched(500)) == 0, "%s", evbus_last_error());
+    must(evbus_close(bus, suite_stretched(500)) == 0);
     ck_assert_int_eq(server_command(master, "XLEN evbus:history:{0}"), 1);
     bus_end(bus);
     server_free(first);
@@ -291,7 +288,7 @@ START_TEST(bus_stays_after_clusterdown_until_another_master_is_named)
     expect_count(&handled, 1, SOON);
     expect_connected(bus, SOON);
     for (struct wait w = wait_for(SOON); evbus_claim(bus, "after", 60000, SOON) != 1;)
-        ck_assert_msg(wait_more(&w), "%s", evbus_last_error());
+        must(wait_more(&w));
     /* Partitions that have sent nothing have moved too. */
     for (struct wait w = wait_for(SOON); _i;) {
         char *channels = server_text(master, "PUBSUB SHARDCHANNELS");

@@ -13,17 +13,8 @@
 static char *self;
 static struct server *server;
 static evbus *bus;
-static atomic_int losses, missing_marks, missing_groups, absent_members, gaps, handled;
+static atomic_int gaps, handled;
 static char gap[1024];
-
-static void on_log(int level, const char *line, void *user)
-{
-    (void)level, (void)user;
-    losses += strstr(line, "Redis has lost up to") != NULL;
-    missing_marks += strstr(line, "Redis has no record") != NULL;
-    missing_groups += strstr(line, "no longer has group") != NULL;
-    absent_members += strstr(line, "start one") != NULL;
-}
 
 static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
 {
@@ -36,7 +27,8 @@ static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
 
 static void begin(void)
 {
-    losses = missing_marks = missing_groups = absent_members = gaps = 0;
+    log_clear();
+    gaps = 0;
     server = server_start(NULL);
 }
 
@@ -55,7 +47,7 @@ static void end(void)
 static void open_publisher(const char *key, const char *value)
 {
     bus = server_bus(server, "reconnect.max.retries", "0", "outbox.events", "10", key, value, NULL);
-    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, NULL);
+    log_watch(bus);
     bus_subscribe(bus, "evbus.gap", NULL, on_gap, NULL);
     expect_connected(bus, SOON);
 }
@@ -132,7 +124,7 @@ START_TEST(rollback_is_counted_once)
     ck_assert_int_eq(evbus_stat(bus, "rolled_back"), 20);
     ck_assert_int_eq(flush(), 0); /* no failover window applies */
     restart();
-    ck_assert_int_eq(losses, 1);
+    ck_assert_int_eq(log_count("Redis has lost up to"), 1);
     publish(3, delay_ms);
     restart();
     ck_assert_int_eq(evbus_stat(bus, "rolled_back"), 23);
@@ -199,7 +191,7 @@ START_TEST(nothing_is_reported_without_a_loss)
     ck_assert_int_eq(flush(), 0);
     ck_assert_int_eq(server_command(server, "XLEN evbus:history:{0}"), 40);
     ck_assert_int_eq(evbus_stat(bus, "rolled_back"), 0);
-    ck_assert_int_eq(losses + missing_marks, 0);
+    ck_assert_int_eq(log_count("Redis has lost up to") + log_count("Redis has no record"), 0);
 }
 END_TEST
 
@@ -220,8 +212,10 @@ START_TEST(a_missing_mark_is_only_logged)
         reconnect();
     }
     ck_assert_int_eq(flush(), 0);
-    ck_assert_int_eq(missing_marks, 1);
-    ck_assert_int_eq(evbus_stat(bus, "rolled_back") + losses + evbus_stat(bus, "gaps"), 0);
+    ck_assert_int_eq(log_count("Redis has no record"), 1);
+    ck_assert_int_eq(evbus_stat(bus, "rolled_back") + log_count("Redis has lost up to") +
+                         evbus_stat(bus, "gaps"),
+                     0);
 }
 END_TEST
 
@@ -246,7 +240,7 @@ START_TEST(a_lost_group_is_a_gap)
     else
         restart();
     expect_one_gap("\"pattern\":\"job.run\"");
-    ck_assert_int_eq(missing_groups, 0);
+    ck_assert_int_eq(log_count("no longer has group"), 0);
 }
 END_TEST
 
@@ -280,7 +274,7 @@ START_TEST(starting_a_member_is_advised_only_if_none_returns)
     }
     for (int i = 0; i < 2; i++)
         ck_assert(clock_advance(20000, NULL) && clock_await_replies(bus));
-    ck_assert_int_eq(absent_members, _i == 0);
+    ck_assert_int_eq(log_count("start one"), _i == 0);
 }
 END_TEST
 
@@ -314,7 +308,7 @@ START_TEST(a_deleted_group_is_no_gap)
     disconnect();
     ck_assert_int_eq(server_command(server, "HDEL evbus:group:{0} evbus:events:job.run"), 1);
     reconnect();
-    ck_assert_int_eq(missing_groups, 1);
+    ck_assert_int_eq(log_count("no longer has group"), 1);
     ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
 }
 END_TEST

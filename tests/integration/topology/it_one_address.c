@@ -50,12 +50,6 @@ static bool is_linked(void *replica)
     return linked;
 }
 
-static bool is_replicated(void *unused)
-{
-    (void)unused;
-    return stream_length(new) == stream_length(old);
-}
-
 static void follow(struct server *replica, const struct server *master)
 {
     ck_assert_int_ge(server_command(replica, "REPLICAOF 127.0.0.1 %d", master->port), 0);
@@ -133,7 +127,7 @@ static void await_event(int publisher, int number)
 /* A write that the new master lacks rules out a partial resynchronization. */
 static void promote(void)
 {
-    ck_assert(until(is_replicated, NULL, SOON));
+    EXPECT_SOON(stream_length(new) == stream_length(old));
     ck_assert_int_ge(server_command(new, "REPLICAOF NO ONE"), 0);
     ck_assert_int_ge(server_command(old, "SET unreplicated 1"), 0);
     lead_to(new);
@@ -252,8 +246,7 @@ START_TEST(resent_events_do_not_hide_trimmed_ones)
         await_event(0, n < 30 ? n : 29);
         nap_us(2000);
     }
-    for (struct wait wait = wait_for(SOON); evbus_sub_stat(sub, "queued") == 0;)
-        ck_assert(wait_more(&wait));
+    EXPECT_SOON(evbus_sub_stat(sub, "queued") != 0);
     server_kill(old);
     publish(publisher, "t", 0, 31, 31);
     expect_count(&live, 33, SOON);
@@ -279,20 +272,12 @@ START_TEST(explicit_window_resends)
 }
 END_TEST
 
-static void count_line(int level, const char *line, void *user)
-{
-    struct matches *lines = user;
-    (void)level;
-    lines->count += strstr(line, lines->text) != NULL;
-}
-
 /* In the second case, the address still leads to the demoted master. */
 START_TEST(closing_resends_the_window_or_warns)
 {
-    static struct matches warnings = {.text = "may lack up to 10 acknowledged"};
     ck_assert_int_ge(server_command(old, "ACL SETUSER default -client"), 0); /* no flush notice */
     evbus *publisher = open_bus("failover.window", "60s");
-    evbus_set_log(publisher, EVBUS_LOG_WARNING, count_line, &warnings);
+    log_watch(publisher);
     promote();
     publish(publisher, "t", 0, 1, 10);
     follow(old, new);
@@ -304,7 +289,7 @@ START_TEST(closing_resends_the_window_or_warns)
         evb_clock_set(NULL, NULL);
     ck_assert_int_eq(evbus_close(publisher, suite_patience(SOON)), 0);
     ck_assert_int_eq(stream_length(new), _i ? 0 : 10);
-    ck_assert_int_eq(warnings.count, _i);
+    ck_assert_int_eq(log_count("may lack up to 10 acknowledged"), _i);
 }
 END_TEST
 

@@ -163,8 +163,7 @@ START_TEST(window_stands_still_while_the_master_refuses)
     for (int step = 0; step < 90; step++) {
         long long beats = server_calls(master, "hello");
         ck_assert_int_ge(evbus_clock_advance(500, NULL, NULL), 0);
-        for (struct wait w = wait_for(SOON); server_calls(master, "hello") == beats;)
-            ck_assert(wait_more(&w));
+        EXPECT_SOON(server_calls(master, "hello") != beats);
     }
     roll_back();
     flush(bus);
@@ -232,8 +231,7 @@ START_TEST(window_in_the_file_is_no_backlog)
     server_continue(master);
     bus = open_with_file("1s");
     expect_connected(bus, SOON);
-    for (struct wait w = wait_for(SOON); evbus_stat(bus, "failover_events") > 0;)
-        ck_assert(wait_more(&w));
+    EXPECT_SOON(evbus_stat(bus, "failover_events") <= 0);
     ck_assert_int_eq(evbus_stat(bus, "resent") + evbus_stat(bus, "published_redis"), 0);
     bus_end(bus);
     expect_history(10);

@@ -46,12 +46,6 @@ static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
-static bool has_all(void *unused)
-{
-    (void)unused;
-    return stream_length(new) == stream_length(old);
-}
-
 static void begin(void)
 {
     old = server_plan(true, "repl-diskless-sync-delay 0"); /* else it waits for more replicas */
@@ -124,7 +118,7 @@ START_TEST(what_only_the_new_one_has)
         expect_seen(0, n + 10);
         expect_beat();
     }
-    ck_assert(until(has_all, NULL, SOON));
+    EXPECT_SOON(stream_length(new) == stream_length(old));
     int64_t split_us = now_wall_us();
     ck_assert_int_ge(server_command(new, "REPLICAOF NO ONE"), 0);
     on_new = server_bus(new, NULL);

@@ -99,7 +99,7 @@ START_TEST(clients_of_other_nodes_take_part)
     evbus_event *question = evbus_event_new("price"), *unheard = evbus_event_new("nobody");
     must_subscribe(plain, "price", NULL, handle_ping, plain);
     evbus_event *reply = evbus_request(bus, question, suite_patience(SOON));
-    ck_assert_msg(reply != NULL, "%s", evbus_last_error());
+    must(reply != NULL);
     ck_assert_ptr_null(evbus_request(bus, unheard, 100));
     ck_assert_int_eq(evbus_last_code(), EVBUS_ETIMEDOUT);
     evbus_event_unref(question);

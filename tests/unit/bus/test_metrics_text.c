@@ -1,6 +1,7 @@
 /* test_metrics_text.c - the text for Prometheus: each value once, under the names of the settings. */
 #include "bus/bus.h"
 #include "bus/metrics_text.h"
+#include "harness/must.h"
 #include "fixtures/unit.h"
 #include <stdio.h>
 
@@ -96,7 +97,7 @@ static evbus *open_away(const char *key, const char *value)
     ck_assert_int_eq(evbus_config_set(config, key, value), 0);
     evbus *bus = evbus_open(config);
     evbus_config_free(config);
-    ck_assert_msg(bus != NULL, "%s", evbus_last_error());
+    must(bus != NULL);
     return bus;
 }
 

@@ -1,5 +1,6 @@
 /* test_restore.c - which partition, channel and node a record of the outbox file gets. */
 #include "bus/restore_outbox.h"
+#include "harness/must.h"
 #include "fixtures/ring.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
@@ -35,7 +36,7 @@ static evbus *open_bus(struct event_base *base, bool cluster)
     ck_assert_int_eq(evbus_config_set(config, "outbox.bytes", "64KiB"), 0);
     evbus_set_log(NULL, EVBUS_LOG_WARNING, keep_line, NULL);
     evbus *bus = evbus_open_on(base, config);
-    ck_assert_msg(bus, "%s", evbus_last_error());
+    must(bus);
     evbus_config_free(config);
     return bus;
 }

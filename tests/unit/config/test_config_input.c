@@ -2,6 +2,7 @@
  * program, other clients' URLs, hosts with ports, and passwords in the wrong place. */
 #include "base/list.h"
 #include "config/config.h"
+#include "harness/must.h"
 #include "harness/suite.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -77,7 +78,7 @@ START_TEST(unusable_foreign_variable_is_a_warning)
     size_t row = (size_t)_i / 2;
     char warning[80];
     setenv("REDIS_URL", "rediss://:pw@h", 1);
-    ck_assert_msg(!load(foreign[row].variables, _i % 2 ? "" : NULL), "%s", evbus_last_error());
+    must(!load(foreign[row].variables, _i % 2 ? "" : NULL));
     expect_values(foreign[row].values);
     expect_values("redis.host=h redis.password=pw tls.enabled=yes");
     snprintf(warning, sizeof warning, "%.*s: ", (int)strcspn(foreign[row].variables, "="),
@@ -100,7 +101,7 @@ START_TEST(default_bus_opens_and_logs_the_warning)
     setenv("POLL_INTERVAL", "5", 1);
     ck_assert_int_eq(evbus_set_log(NULL, EVBUS_LOG_WARNING, count_line, &lines), 0);
     evbus *bus = evbus_default();
-    ck_assert_msg(bus, "%s", evbus_last_error());
+    must(bus);
     evbus_free(bus);
     ck_assert_int_eq(lines, 1);
 }
@@ -194,7 +195,7 @@ END_TEST
 
 START_TEST(address_is_understood)
 {
-    ck_assert_msg(!load(good[_i].variables, NULL), "%s", evbus_last_error());
+    must(!load(good[_i].variables, NULL));
     evbus_config *loaded = config;
     config = evb_config_copy(loaded); /* as a bus has it */
     evbus_config_free(loaded);
@@ -211,7 +212,7 @@ START_TEST(url_cannot_turn_verification_off)
 {
     char variable[100];
     snprintf(variable, sizeof variable, "REDIS_URL=rediss://h?%s", weaker[_i]);
-    ck_assert_msg(!load(variable, NULL), "%s", evbus_last_error());
+    must(!load(variable, NULL));
     expect_values("tls.enabled=yes tls.verify=full");
     ck_assert_int_eq(count_in_dump("set tls.verify"), 1);
     ck_assert_int_eq(evbus_config_set(config, "tls.verify", "none"), 0);

@@ -1,6 +1,7 @@
 /* test_config_sources.c - a file, the environment and code together: the order in which they are
  * loaded does not matter, and conflicts between them cause warnings. */
 #include "config/config.h"
+#include "harness/must.h"
 #include "harness/suite.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,7 +28,7 @@ static void load_file(evbus_config *config, char *pairs)
     for (char *pair; (pair = strsep(&pairs, " "));)
         fprintf(file, "%s\n", pair);
     fclose(file);
-    ck_assert_msg(evbus_config_load_file(config, path) == 0, "%s", evbus_last_error());
+    must(evbus_config_load_file(config, path) == 0);
 }
 
 static void load_env(evbus_config *config, char *pairs)
@@ -35,14 +36,14 @@ static void load_env(evbus_config *config, char *pairs)
     const char *variables[VARIABLES] = {NULL};
     for (int i = 0; pairs && *pairs; i++)
         variables[i] = strsep(&pairs, " ");
-    ck_assert_msg(evbus_config_load_vars(config, "APP_", variables) == 0, "%s", evbus_last_error());
+    must(evbus_config_load_vars(config, "APP_", variables) == 0);
 }
 
 static void load_code(evbus_config *config, char *pairs)
 {
     while (pairs && *pairs) {
         char *value = strsep(&pairs, " "), *key = strsep(&value, "=");
-        ck_assert_msg(evbus_config_set(config, key, value) == 0, "%s", evbus_last_error());
+        must(evbus_config_set(config, key, value) == 0);
     }
 }
 
@@ -192,7 +193,7 @@ START_TEST(plain_url_keeps_requested_tls)
 {
     for (size_t i = 0; i < COUNT(orders); i++) {
         evbus_config *config = load(tls_rows[_i].sources, orders[i]);
-        ck_assert_msg(evb_config_check(config) == 0, "%s", evbus_last_error());
+        must(evb_config_check(config) == 0);
         ck_assert_str_eq(evbus_config_get(config, "tls.enabled"), tls_rows[_i].tls);
         evbus_config_free(config);
     }

@@ -1,6 +1,7 @@
 /* test_form.c - which form the settings wire.* give to events of a type. */
 #include "base/list.h"
 #include "config/form.h"
+#include "harness/must.h"
 #include "fixtures/unit.h"
 #include <string.h>
 
@@ -38,8 +39,7 @@ static evbus_config *configure(const char *const set[SETTINGS][2])
 {
     evbus_config *config = evbus_config_new();
     for (int i = 0; i < SETTINGS && set[i][0]; i++)
-        ck_assert_msg(evbus_config_set(config, set[i][0], set[i][1]) == 0, "%s",
-                      evbus_last_error());
+        must(evbus_config_set(config, set[i][0], set[i][1]) == 0);
     return config;
 }
 

@@ -1,5 +1,6 @@
 /* test_codec_form.c - the forms of the envelope: each there and back without loss, and as the
  * programs that they are for want them. */
+#include "harness/must.h"
 #include "fixtures/codec.h"
 #include <jansson.h>
 
@@ -22,8 +23,7 @@ static evbus_event *awkward(int which)
     };
     evbus_event *event = evbus_event_new("task.created");
     for (size_t i = 0; i < EVB_COUNT(attrs); i++)
-        ck_assert_msg(!evbus_event_set_attr_json(event, attrs[i][0], attrs[i][1]), "%s",
-                      evbus_last_error());
+        must(!evbus_event_set_attr_json(event, attrs[i][0], attrs[i][1]));
     evbus_event_set_time_us(event, which == 1   ? INT64_C(-1500000)
                                    : which == 2 ? INT64_C(90000000123000)
                                                 : INT64_C(1734863400123000));

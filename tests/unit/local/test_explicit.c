@@ -1,5 +1,6 @@
 /* test_explicit.c - ack=explicit on a bus without Redis: order, concurrency, the end, closing. */
 #include "base/clock.h"
+#include "harness/bus.h"
 #include "fixtures/unit.h"
 #include "harness/must.h"
 #include "harness/until.h"
@@ -35,7 +36,7 @@ static void begin(const char *options)
     queue = evbus_queue_open(bus, NULL);
     sub = evbus_queue_subscribe(queue, "t.*", options, TAG);
     atomic_store(&closed, 0);
-    ck_assert_msg(sub, "%s", evbus_last_error());
+    must(sub);
 }
 
 static void end(void)
@@ -355,11 +356,6 @@ START_TEST(closing_ends_and_reports_what_is_left)
 }
 END_TEST
 
-static bool has_dropped(void *subscription)
-{
-    return evbus_sub_stat(subscription, "dropped") > 0;
-}
-
 /* The end of a second queue's subscription shows that the 500 ms have passed. */
 START_TEST(closing_waits_for_an_expected_consumer)
 {
@@ -372,7 +368,7 @@ START_TEST(closing_waits_for_an_expected_consumer)
     publish(0, 0);
 
     ck_assert_int_eq(evbus_close_async(bus, -1, on_closed, NULL), 0);
-    ck_assert(until(has_dropped, abandoned, SOON));
+    EXPECT_SOON(evbus_sub_stat(abandoned, "dropped") > 0);
     if (is_withdrawn)
         ck_assert_int_eq(evbus_queue_expect_consumer(queue, 0), 0);
     else
@@ -473,6 +469,8 @@ START_TEST(options_name_their_remedy)
         ck_assert_ptr_null(evbus_queue_subscribe(queue, "t", bad[i][0], 0));
         ck_assert_msg(strstr(evbus_last_error(), bad[i][1]), "%s", evbus_last_error());
     }
+    ck_assert_ptr_null(evbus_subscribe(bus, "t", "concurrency=2", handle_count, NULL));
+    ck_assert_msg(strstr(evbus_last_error(), "use deliver=workers"), "%s", evbus_last_error());
     expect_nothing();
     end();
 }

@@ -5,6 +5,7 @@
  * the manual's.
  */
 #include "base/clock.h"
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "redis/conn/memory.h"
@@ -125,7 +126,7 @@ static atomic_int since_outage_ms; /* without the real time that passes meanwhil
 
 static void advance(int ms)
 {
-    ck_assert_msg(evbus_memory_advance(ms) == 0, "%s", evbus_last_error());
+    must(evbus_memory_advance(ms) == 0);
 }
 
 static int64_t wall_ms(void)
@@ -194,7 +195,7 @@ static evbus *open_bus(void)
                     evbus_config_set(config, "http.listen", "") == 0 &&
                     evbus_config_set(config, "log.stderr", "no") == 0;
     evbus *bus = is_valid ? evbus_open(config) : NULL;
-    ck_assert_msg(bus, "%s", evbus_last_error());
+    must(bus);
     evbus_config_free(config);
     bus_subscribe(bus, "evbus.gap", NULL, on_gap, NULL);
     return bus;
@@ -240,7 +241,7 @@ static void pass_time(int ms)
         return;
     }
     advance(EDGE);
-    ck_assert_msg(evb_memory_step(ms - 2 * EDGE) >= 0, "%s", evbus_last_error());
+    must(evb_memory_step(ms - 2 * EDGE) >= 0);
     advance(EDGE);
 }
 

@@ -1,5 +1,6 @@
 /* test_inside.c - the Redis inside test programs: what its faults and its clock do to buses. */
 #include "base/clock.h"
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/check.h"
 #include "harness/suite.h"
@@ -122,7 +123,7 @@ END_TEST
 START_TEST(services_are_listed)
 {
     char *list = evbus_services_json(shop, suite_patience(10 * SECOND_MS));
-    ck_assert_msg(list, "%s", evbus_last_error());
+    must(list);
     ck_assert_msg(strstr(list, "\"complete\":true") && strstr(list, "\"order.>\""), "%s", list);
     evbus_string_free(list);
 }

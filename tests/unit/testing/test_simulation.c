@@ -1,4 +1,5 @@
 /* test_simulation.c - a bus on memory:// that outlives tests, long times and blocked handlers. */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -17,12 +18,12 @@ static atomic_bool released;
 
 static void advance(int64_t ms)
 {
-    ck_assert_msg(evbus_memory_advance(ms) == 0, "%s", evbus_last_error());
+    must(evbus_memory_advance(ms) == 0);
 }
 
 static void clear(void)
 {
-    ck_assert_msg(evbus_memory_clear(URL) == 0, "%s", evbus_last_error());
+    must(evbus_memory_clear(URL) == 0);
 }
 
 static void count_warning(int level, const char *line, void *user)
@@ -174,7 +175,7 @@ START_TEST(clear_discards_backlogs_and_batches)
     evbus_event *event = evbus_event_new("order.paid");
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "order.>", options[_i], 0);
-    ck_assert_msg(sub, "%s", evbus_last_error());
+    must(sub);
     advance(0);
     publish(0);
     ck_assert_int_ge(evbus_publish_event(bus, event, EVBUS_BATCH), 0);
@@ -183,7 +184,7 @@ START_TEST(clear_discards_backlogs_and_batches)
     clear();
     advance(120000);
     ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 0);
-    ck_assert_msg(evbus_flush(bus, -1) == 0, "%s", evbus_last_error());
+    must(evbus_flush(bus, -1) == 0);
     publish(0);
     advance(0);
     ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
@@ -348,7 +349,7 @@ START_TEST(clear_discards_silently_and_forgets_losses_and_gaps)
     advance(2000);
     ck_assert_int_eq(warnings, 0);
     ck_assert(health_has("\"states\":[]"));
-    ck_assert_msg(evbus_flush(bus, -1) == 0, "%s", evbus_last_error());
+    must(evbus_flush(bus, -1) == 0);
 }
 END_TEST
 
@@ -364,7 +365,7 @@ START_TEST(clear_ends_a_pause_for_lack_of_room)
     bus = bus_with("redis.url", URL, "publish.wait", "10ms", NULL);
     evbus_queue *queue = evbus_queue_open(bus, "size=1");
     evbus_sub *sub = evbus_queue_subscribe(queue, "invoice.due", "scope=local", 0);
-    ck_assert_msg(sub, "%s", evbus_last_error());
+    must(sub);
     bus_subscribe(bus, "order.paid", retrying[2 * _i], forward, &handled);
     advance(0);
     for (int i = 0; i < 3; i++)

@@ -1,5 +1,6 @@
 /* test_group_dead_store.c - the dead-letter store on a real redis-server: retention, a full server,
  * and letters that the history does not have. */
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -28,7 +29,7 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
 static void join(evbus *member, const char *type)
 {
     evbus_sub *sub = bus_subscribe(member, type, "group=g retries=0", handle, NULL);
-    ck_assert_msg(evbus_sub_wait(sub, suite_patience(SOON)) == 0, "%s", evbus_last_error());
+    must(evbus_sub_wait(sub, suite_patience(SOON)) == 0);
 }
 
 static void open_bus(const char *key, const char *value)
@@ -68,7 +69,7 @@ static evbus_list *expect_letters(int count)
     do {
         evbus_list_free(list);
         list = evbus_history(bus, "dead=yes limit=1000", suite_patience(SOON));
-        ck_assert_msg(list != NULL, "%s", evbus_last_error());
+        must(list != NULL);
     } while (evbus_list_count(list) != count && wait_more(&w));
     ck_assert_int_eq(evbus_list_count(list), count);
     return list;

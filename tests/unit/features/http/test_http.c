@@ -1,5 +1,6 @@
 /* test_http.c - http.listen: the pages, and what is refused. In simulated time, so that a pause of
  * the process cannot make a connection idle. */
+#include "harness/must.h"
 #include "fixtures/simtime.h"
 #include "harness/bus.h"
 #include "harness/http.h"
@@ -83,7 +84,7 @@ START_TEST(refused)
     ck_assert_msg(strstr(evbus_last_error(), "in use") != NULL, "%s", evbus_last_error());
     evbus_free(bus);
     bus = evbus_open(config); /* and free again */
-    ck_assert_msg(bus != NULL, "%s", evbus_last_error());
+    must(bus != NULL);
     evbus_free(bus);
     evbus_config_free(config);
 }

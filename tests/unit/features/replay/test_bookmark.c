@@ -1,6 +1,7 @@
 /* test_bookmark.c - what a queue receives with resumable=yes. Against a real server. */
 #include "bus/bus.h"
 #include "features/replay/replay_state.h"
+#include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
@@ -39,7 +40,7 @@ static void subscribe(const char *from)
         evbus_unsubscribe(sub);
     snprintf(options, sizeof options, "resumable=yes from=%s", from);
     sub = evbus_queue_subscribe(queue, "t", options, 0);
-    ck_assert_msg(sub, "%s", evbus_last_error());
+    must(sub);
 }
 
 /* Leaves the value for from=, or else the event's data, in `data`. */
@@ -205,11 +206,6 @@ START_TEST(started_subscription_sleeps_until_it_ends)
 }
 END_TEST
 
-static bool is_draining(void *closing)
-{
-    return evb_bus_is_draining(closing);
-}
-
 static void on_closed(int result, void *closed)
 {
     atomic_store((atomic_int *)closed, result == 0);
@@ -233,7 +229,7 @@ START_TEST(closing_does_not_pass_discarded_events)
     int64_t received = evbus_stat(bus, "received");
     start_blocking("deliver=workers scope=local", type);
     ck_assert_int_eq(evbus_close_async(bus, suite_patience(SOON), on_closed, &closed), 0);
-    ck_assert(until(is_draining, bus, SOON));
+    EXPECT_SOON(evb_bus_is_draining(bus));
     bus_publish(other, "t", "1");
     expect_stat(bus, "received", received + 1, SOON);
     released = 1;

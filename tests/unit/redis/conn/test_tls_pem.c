@@ -1,6 +1,7 @@
 /* test_tls_pem.c - a file in another format is named as such, and the command in the error message
  * converts it. */
 #include "base/list.h"
+#include "harness/must.h"
 #include "harness/certs.h"
 #include "harness/program.h"
 #include "harness/suite.h"
@@ -63,7 +64,7 @@ START_TEST(error_names_the_format_and_its_conversion)
         ck_assert_msg(strstr(error, cases[i].format) && strstr(error, "openssl "), "%s", error);
         run(strstr(error, "openssl "), "-passin pass:word");
         const char *converted = strrchr(error, ' ') + 1;
-        ck_assert_msg(load(cases[i].file, converted) == 0, "%s", evbus_last_error());
+        must(load(cases[i].file, converted) == 0);
         ck_assert_int_eq(unlink(converted), 0);
     }
 }

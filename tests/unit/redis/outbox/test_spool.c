@@ -1,5 +1,6 @@
 /* test_spool.c - items and their records, syncing, and the partition files of earlier releases. */
 #include "base/pool.h"
+#include "harness/must.h"
 #include "fixtures/ring.h"
 #include "harness/failing.h"
 #include "harness/suite.h"
@@ -34,7 +35,7 @@ static int try_open(bool sharded, enum evb_spool_sync sync)
 
 static void open_spool(bool sharded)
 {
-    ck_assert_msg(try_open(sharded, EVB_SPOOL_NONE) == 0, "%s", evbus_last_error());
+    must(try_open(sharded, EVB_SPOOL_NONE) == 0);
 }
 
 static struct evb_slot *add(uint64_t *seq, bool keep)

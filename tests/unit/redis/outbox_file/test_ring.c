@@ -1,4 +1,5 @@
 /* test_ring.c - the outbox file against a model, and with damage, foreign files and a full disk. */
+#include "harness/must.h"
 #include "fixtures/ring.h"
 #include "harness/suite.h"
 #include <signal.h>
@@ -17,7 +18,7 @@ static int try_open(uint64_t room)
 
 static void open_ring(uint64_t room)
 {
-    ck_assert_msg(try_open(room) == 0, "%s", evbus_last_error());
+    must(try_open(room) == 0);
 }
 
 static void checkpoint(void)

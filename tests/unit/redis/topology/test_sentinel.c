@@ -5,6 +5,7 @@
 #include "base/err.h"
 #include "base/list.h"
 #include "base/thread.h"
+#include "harness/must.h"
 #include "fixtures/simtime.h"
 #include "fixtures/unit.h"
 #include "harness/scripted.h"
@@ -115,7 +116,7 @@ static void teardown(void)
 static void open_it(void)
 {
     sentinel = evb_sentinel_new(&set, &loop, &log_, &metrics, &own, &story);
-    ck_assert_msg(sentinel != NULL, "%s", evbus_last_error());
+    must(sentinel != NULL);
 }
 
 static void find(void)

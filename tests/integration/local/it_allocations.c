@@ -1,4 +1,4 @@
-/* it_refused.c - each allocation is refused in turn, and then all for a while, where a subscription
+/* it_allocations.c - each allocation is refused in turn, and then all for a while, where a subscription
  * begins that has a lease, and where a request is asked: an error or a delay, and all works again. */
 #include "harness/bus.h"
 #include "harness/failing.h"
@@ -65,10 +65,10 @@ static evbus_sub *subscribe(const char *options)
     evbus_sub *sub = evbus_subscribe(bus, "t", options, handle_count, &handled);
     if (sub)
         return sub;
-    ck_assert_msg(evbus_last_code() == EVBUS_ENOMEM, "%s", evbus_last_error());
+    must(evbus_last_code() == EVBUS_ENOMEM);
     failing_off();
     sub = evbus_subscribe(bus, "t", options, handle_count, &handled);
-    ck_assert_msg(sub != NULL, "%s", evbus_last_error());
+    must(sub != NULL);
     return sub;
 }
 
@@ -201,8 +201,8 @@ END_TEST
 
 int main(int argc, char **argv)
 {
-    Suite *suite = suite_create("refused");
-    TCase *tests = tcase_create("refused");
+    Suite *suite = suite_create("allocations");
+    TCase *tests = tcase_create("allocations");
     suite_set_timeout(tests, 120);
     tcase_add_loop_test(tests, while_it_begins, 0, 6);
     tcase_add_loop_test(tests, while_events_come, 0, 6);

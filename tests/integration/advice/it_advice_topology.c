@@ -1,35 +1,8 @@
-/* it_topology_advice.c - what a bus and evbus doctor say about replicas, Sentinels and Clusters. */
-#include "harness/bus.h"
+/* it_advice_topology.c - the advice for proxies, replicas, Sentinels and Clusters. */
+#include "fixtures/advice.h"
 #include "harness/cluster.h"
-#include "harness/program.h"
+#include "harness/middle.h"
 #include "harness/rude.h"
-#include "harness/soon.h"
-#include "harness/suite.h"
-#include "harness/until.h"
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
-enum { UNREACHABLE = 3, REFUSED = 4, WORDS = 16 };
-
-static char url[200], output[16000];
-
-/* Runs evbus -u URL WORD..., and keeps what it prints. */
-static void run_tool(int status, const char *const *words)
-{
-    char *argv[WORDS] = {(char *)program_built("evbus"), "-u", url};
-    for (int i = 0; words[i]; i++)
-        argv[3 + i] = (char *)words[i];
-    struct program *program = program_start(NULL, argv);
-    program_end(program);
-    snprintf(output, sizeof output, "%s%s", program->out, program->err);
-    ck_assert_msg(program->status == status, "exit %d: %.3000s", program->status, output);
-    program_free(program);
-}
-#define TOOL(status, command, ...)                                                                 \
-    run_tool(status, (const char *const[]){command, "-W", "30s", __VA_ARGS__, NULL})
-#define EXPECT(text)    ck_assert_msg(strstr(output, text), "no \"%s\" in: %.3000s", text, output)
-#define EXPECT_NO(text) ck_assert_msg(!strstr(output, text), "\"%s\" in: %.3000s", text, output)
 
 struct query {
     struct server *server;
@@ -57,7 +30,7 @@ static struct server *start_replica(const struct server *master)
     return server_start_tcp(lines);
 }
 
-/* Its quorum of two rules a failover out. Sets `url`. */
+/* Its quorum of two rules a failover out. Sets `target`. */
 static struct server *start_sentinel(int master_port)
 {
     char lines[160];
@@ -67,21 +40,83 @@ static struct server *start_sentinel(int master_port)
     struct server *sentinel = server_plan(true, lines);
     sentinel->sentinel = true;
     server_run(sentinel);
-    snprintf(url, sizeof url, "redis-sentinel://127.0.0.1:%d/m", sentinel->port);
+    snprintf(target, sizeof target, "redis-sentinel://127.0.0.1:%d/m", sentinel->port);
     return sentinel;
 }
+
+static const struct middle_act closes = {.kind = MIDDLE_ANSWER, .says = ""};
+
+START_TEST(proxy_without_redis)
+{
+    struct middle *proxy = middle_start();
+    middle_become(proxy, &closes, NULL);
+    for (int tls = 0; tls < 2; tls++) {
+        set_url(tls ? "rediss" : "redis", middle_port(proxy));
+        await_failure(bus_with("redis.url", target, NULL), EVBUS_ESYS);
+        expect_text(output, "proxy, its Redis may be down");
+        expect_no_text(output, "TLS");
+        TOOL(UNREACHABLE, "doctor", "-q");
+        expect_text(output, "proxy, its Redis may be down");
+        expect_no_text(output, "TLS");
+    }
+    middle_free(proxy);
+}
+END_TEST
+
+START_TEST(scheme_that_has_worked_is_not_doubted)
+{
+    struct server *server = server_start_tcp(NULL);
+    struct middle *proxy = middle_start();
+    struct middle_act passes = {.kind = MIDDLE_PASS, .port = server->port};
+    middle_become(proxy, &passes, NULL);
+    set_url("redis", middle_port(proxy));
+    evbus *bus = bus_with("redis.url", target, NULL);
+    expect_connected(bus, SOON);
+    middle_become(proxy, &closes, NULL);
+    await_failure(bus, EVBUS_ESYS);
+    expect_text(output, "proxy");
+    expect_no_text(output, "rediss");
+    middle_free(proxy);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(doctor_recommends_a_failover_window)
+{
+    struct server *master = server_start_tcp("repl-diskless-sync no"),
+                  *replica = server_start_tcp(NULL);
+    set_url("redis", master->port);
+    TOOL(0, "doctor", "-q");
+    expect_no_text(output, "failover.window");
+    server_command(replica, "REPLICAOF 127.0.0.1 %d", master->port);
+    await_info(master, "state=online");
+    TOOL(0, "doctor", "-q");
+    expect_text(output, "Set failover.window=30s");
+    TOOL(0, "doctor", "-q", "-X", "failover.window=3s");
+    expect_no_text(output, "failover.window");
+    TOOL(0, "doctor", "-q", "-X", "publish.resend=no");
+    expect_no_text(output, "failover.window");
+    server_command(master, "ACL SETUSER default -info");
+    TOOL(0, "doctor", "-q");
+    expect_text(output, "Set failover.window=30s");
+    server_free(replica);
+    server_free(master);
+}
+END_TEST
 
 START_TEST(missing_replica_is_a_warning)
 {
     struct server *master =
         server_start_tcp("repl-diskless-sync no\nuser app on >x ~* &* +@all -info -role -config");
-    snprintf(url, sizeof url, "redis://app:x@127.0.0.1:%d", master->port);
+    snprintf(target, sizeof target, "redis://app:x@127.0.0.1:%d", master->port);
     TOOL(0, "doctor", "-qX", "publish.replicas=1");
-    EXPECT("0 of 1 required replicas keep up. Restore the replicas, or lower publish.replicas");
+    expect_text(
+        output,
+        "0 of 1 required replicas keep up. Restore the replicas, or lower publish.replicas");
     struct server *replica = start_replica(master);
     await_info(replica, "master_link_status:up");
     TOOL(0, "doctor", "-X", "publish.replicas=1");
-    EXPECT("enough for publish.replicas=1");
+    expect_text(output, "enough for publish.replicas=1");
     server_free(replica);
     server_free(master);
 }
@@ -92,9 +127,9 @@ START_TEST(silent_replica_does_not_count)
     struct rude *master = rude_start();
     rude_answer(master, "WAIT", ":1\r\n", 0);
     rude_answer(master, "INFO", "$46\r\nconnected_slaves:1\r\nslave0:state=online,lag=30\r\n", 0);
-    snprintf(url, sizeof url, "redis://127.0.0.1:%d", rude_port(master));
+    snprintf(target, sizeof target, "redis://127.0.0.1:%d", rude_port(master));
     TOOL(0, "doctor", "-qX", "publish.replicas=1", "-X", "history.enabled=no");
-    EXPECT("0 of 1 required replicas");
+    expect_text(output, "0 of 1 required replicas");
     rude_free(master);
 }
 END_TEST
@@ -108,9 +143,9 @@ START_TEST(syncing_replica_needs_time)
     struct server *sentinel = start_sentinel(master->port);
     await_info(sentinel, "slaves=1");
     TOOL(0, "doctor", "-qX", "publish.replicas=1");
-    EXPECT("Wait for the replicas that are still syncing");
-    EXPECT("no replica of m is in sync");
-    EXPECT_NO("replicaof");
+    expect_text(output, "Wait for the replicas that are still syncing");
+    expect_text(output, "no replica of m is in sync");
+    expect_no_text(output, "replicaof");
     server_free(sentinel);
     server_free(replica);
     server_free(master);
@@ -121,12 +156,12 @@ START_TEST(sentinel_failover_is_compared_with_outbox_age)
 {
     struct server *master = server_start_tcp(NULL), *sentinel = start_sentinel(master->port);
     TOOL(0, "doctor", "-q");
-    EXPECT("Set outbox.age=126s, or lower down-after-milliseconds");
+    expect_text(output, "Set outbox.age=126s, or lower down-after-milliseconds");
     TOOL(0, "doctor", "-qX", "outbox.age=126s");
-    EXPECT_NO("outbox.age");
+    expect_no_text(output, "outbox.age");
     ck_assert_int_eq(server_command(sentinel, "SENTINEL SET m down-after-milliseconds 30000"), 0);
     TOOL(0, "doctor", "-q");
-    EXPECT_NO("outbox.age");
+    expect_no_text(output, "outbox.age");
     server_free(sentinel);
     server_free(master);
 }
@@ -136,12 +171,12 @@ START_TEST(cluster_failover_is_compared_with_outbox_age)
 {
     struct cluster cluster;
     cluster_start(&cluster, 1, true);
-    snprintf(url, sizeof url, "%s", cluster.url);
+    snprintf(target, sizeof target, "%s", cluster.url);
     ck_assert_int_eq(server_command(cluster.node[0], "CONFIG SET cluster-node-timeout 40000"), 0);
     TOOL(0, "doctor", "-q");
-    EXPECT("Set outbox.age=126s, or lower cluster-node-timeout");
+    expect_text(output, "Set outbox.age=126s, or lower cluster-node-timeout");
     TOOL(0, "doctor", "-qX", "outbox.age=126s");
-    EXPECT_NO("outbox.age");
+    expect_no_text(output, "outbox.age");
     cluster_free(&cluster);
 }
 END_TEST
@@ -151,12 +186,12 @@ START_TEST(reported_master_is_not_blamed_on_the_settings)
     struct server *master = server_start_tcp(NULL), *sentinel = start_sentinel(master->port);
     ck_assert_int_eq(server_command(master, "REPLICAOF 127.0.0.1 %d", server_free_port()), 0);
     TOOL(UNREACHABLE, "doctor", "-q");
-    EXPECT("failover may be in progress");
-    EXPECT_NO("redis.host");
+    expect_text(output, "failover may be in progress");
+    expect_no_text(output, "redis.host");
     server_free(master);
     TOOL(UNREACHABLE, "doctor", "-q");
-    EXPECT("wait for a failover");
-    EXPECT_NO("in the settings");
+    expect_text(output, "wait for a failover");
+    expect_no_text(output, "in the settings");
     server_free(sentinel);
 }
 END_TEST
@@ -180,10 +215,11 @@ START_TEST(unready_server_is_not_blamed_on_the_settings)
 {
     struct rude *server = rude_start();
     rude_answer(server, unready[_i].command, unready[_i].reply, 0);
-    snprintf(url, sizeof url, "redis-%s://127.0.0.1:%d", unready[_i].topology, rude_port(server));
+    snprintf(target, sizeof target, "redis-%s://127.0.0.1:%d", unready[_i].topology,
+             rude_port(server));
     TOOL(UNREACHABLE, "doctor", "-qW", unready[_i].reply[0] ? "30s" : "200ms");
-    EXPECT(unready[_i].advice);
-    EXPECT_NO("redis.host");
+    expect_text(output, unready[_i].advice);
+    expect_no_text(output, "redis.host");
     rude_free(server);
 }
 END_TEST
@@ -194,12 +230,12 @@ START_TEST(tls_advice_covers_all_servers)
     struct server *master = server_plan_tls(&cert, cert.cert, NULL);
     server_run(master);
     struct server *sentinel = start_sentinel(master->tls_port);
-    snprintf(url, sizeof url, "rediss-sentinel://127.0.0.1:%d/m", sentinel->port);
+    snprintf(target, sizeof target, "rediss-sentinel://127.0.0.1:%d/m", sentinel->port);
     TOOL(REFUSED, "doctor", "-qX", "sentinel.tls=no", "--cacert", cert.cert);
-    EXPECT("announce-hostnames");
-    EXPECT("a name that all servers' certificates have");
+    expect_text(output, "announce-hostnames");
+    expect_text(output, "a name that all servers' certificates have");
     TOOL(REFUSED, "pub", "-X", "sentinel.tls=no", "--cacert", cert.cert, "t");
-    EXPECT("all their certificates need that name)");
+    expect_text(output, "all their certificates need that name)");
     server_free(sentinel);
     server_free(master);
 }
@@ -221,25 +257,25 @@ START_TEST(cluster_names_imported_groups)
     atomic_int jobs = 0;
     char key[100];
     cluster_start(&cluster, 1, false);
-    snprintf(url, sizeof url, "redis://127.0.0.1:%d", cluster.node[0]->port);
-    bus_end(join_group(url, "yes", &jobs));
+    snprintf(target, sizeof target, "redis://127.0.0.1:%d", cluster.node[0]->port);
+    bus_end(join_group(target, "yes", &jobs));
     TOOL(0, "pub", "order.paid");
 
-    snprintf(url, sizeof url, "%s", cluster.url);
-    bus_end(join_group(url, "yes", &jobs));
+    snprintf(target, sizeof target, "%s", cluster.url);
+    bus_end(join_group(target, "yes", &jobs));
     ck_assert_int_eq(atomic_load(&jobs), 0);
     TOOL(0, "pub", "-v", "other");
-    EXPECT("group invoices:evbus:events:order.paid");
+    expect_text(output, "group invoices:evbus:events:order.paid");
     TOOL(0, "doctor", "-q");
-    EXPECT("cluster.sharding=no");
-    EXPECT("delete the key ");
+    expect_text(output, "cluster.sharding=no");
+    expect_text(output, "delete the key ");
 
     ck_assert_int_eq(sscanf(strstr(output, "delete the key "), "delete the key %99[^,]", key), 1);
     ck_assert_int_eq(server_command(cluster.node[0], "DEL %s", key), 1);
-    evbus *bus = join_group(url, "no", &jobs);
+    evbus *bus = join_group(target, "no", &jobs);
     expect_count(&jobs, 1, SOON);
     TOOL(0, "doctor", "-qX", "cluster.sharding=no");
-    EXPECT_NO("sharding");
+    expect_no_text(output, "sharding");
     bus_end(bus);
     cluster_free(&cluster);
 }
@@ -250,27 +286,30 @@ START_TEST(cluster_accepts_its_own_groups)
     struct cluster cluster;
     atomic_int jobs = 0;
     cluster_start(&cluster, 1, false);
-    snprintf(url, sizeof url, "%s", cluster.url);
-    bus_end(join_group(url, "yes", &jobs));
+    snprintf(target, sizeof target, "%s", cluster.url);
+    bus_end(join_group(target, "yes", &jobs));
     TOOL(0, "doctor", "-q");
-    EXPECT_NO("sharding");
+    expect_no_text(output, "sharding");
     cluster_free(&cluster);
 }
 END_TEST
 
 int main(int argc, char **argv)
 {
-    Suite *suite = suite_create("topology_advice");
-    suite_add(suite, NULL, missing_replica_is_a_warning, 90);
-    suite_add(suite, NULL, silent_replica_does_not_count, 90);
-    suite_add(suite, NULL, syncing_replica_needs_time, 90);
-    suite_add(suite, NULL, sentinel_failover_is_compared_with_outbox_age, 90);
-    suite_add(suite, NULL, cluster_failover_is_compared_with_outbox_age, 90);
-    suite_add(suite, NULL, reported_master_is_not_blamed_on_the_settings, 90);
-    suite_add_loop(suite, NULL, unready_server_is_not_blamed_on_the_settings, 90,
-                   sizeof unready / sizeof *unready);
-    suite_add(suite, NULL, tls_advice_covers_all_servers, 90);
-    suite_add(suite, NULL, cluster_names_imported_groups, 90);
-    suite_add(suite, NULL, cluster_accepts_its_own_groups, 90);
+    Suite *suite = suite_create("advice_topology");
+    suite_add(suite, NULL, proxy_without_redis, 120);
+    suite_add(suite, NULL, scheme_that_has_worked_is_not_doubted, 120);
+    suite_add(suite, NULL, doctor_recommends_a_failover_window, 120);
+    suite_add(suite, NULL, missing_replica_is_a_warning, 120);
+    suite_add(suite, NULL, silent_replica_does_not_count, 120);
+    suite_add(suite, NULL, syncing_replica_needs_time, 120);
+    suite_add(suite, NULL, sentinel_failover_is_compared_with_outbox_age, 120);
+    suite_add(suite, NULL, cluster_failover_is_compared_with_outbox_age, 120);
+    suite_add(suite, NULL, reported_master_is_not_blamed_on_the_settings, 120);
+    suite_add_loop(suite, NULL, unready_server_is_not_blamed_on_the_settings, 120,
+                   EVB_COUNT(unready));
+    suite_add(suite, NULL, tls_advice_covers_all_servers, 120);
+    suite_add(suite, NULL, cluster_names_imported_groups, 120);
+    suite_add(suite, NULL, cluster_accepts_its_own_groups, 120);
     return suite_run(suite, argc, argv);
 }
