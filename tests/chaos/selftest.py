@@ -110,11 +110,11 @@ LATE_REREAD_GAP = ["journal 2.15 outage", "journal 4.5 repaired",
                    gap(-55, 10, "rolled-back", at=12, pattern="t.*").replace("c.1", "d.1", 1)]
 
 
-def predecessor(cause: str) -> list[str]:
+def predecessor(first: float) -> list[str]:
     """e.1 reports a gap, and is killed before it has handled anything."""
     return ["journal 2.15 outage", "journal 4.5 repaired", "journal 0 partition s 1", "journal 0 start e.1 current",
             *subscribe("e.1", "leader", "leader=l"), *killed("e.1", 8.7),
-            gap(-55, 8, cause, at=8.5, pattern="t.*").replace("c.1", "e.1", 1)]
+            gap(first, 8, "rolled-back", at=8.5, pattern="t.*").replace("c.1", "e.1", 1)]
 
 
 def publish(number: int, at: float, kind: str = "event", report: str = "") -> list[str]:
@@ -520,8 +520,8 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a repeat after closing", closed("c.1", 3.5) + call("d.1", 9, "durable", 2), "checkpoint-duplicates"),
     ("a leader had its lease after a rollback", LEADER_REPEATS, "checkpoint-duplicates"),
     ("a sharded leader reports its repeats late", LEADER_REPEATS + LATE_REREAD_GAP + ["journal 0 partition s 1"], ""),
-    ("a sharded leader's predecessor reported the repeats", LEADER_REPEATS + predecessor("rolled-back"), ""),
-    ("a sharded leader's predecessor reported another gap", LEADER_REPEATS + predecessor("trimmed"),
+    ("a sharded leader's predecessor reported the repeats", LEADER_REPEATS + predecessor(-55), ""),
+    ("a sharded leader's predecessor reported a shorter gap", LEADER_REPEATS + predecessor(2),
      "checkpoint-duplicates"),
     ("an unsharded leader reports its repeats", LEADER_REPEATS + LATE_REREAD_GAP, "checkpoint-duplicates"),
     ("a leader could not save again", LEADER_REPEATS + [gained(3.9, 7, "lost")], ""),
