@@ -107,8 +107,12 @@ static void put_setting(const struct row *row)
     put_sentence(help);
     if (row->secret)
         puts("Masked in all output.");
-    if (strstr(help, "Unset, it is "))
-        printf("\nDefault: unset, which `evbus_config_get()` reports as `%s`. Values: ", row->def);
+    const char *unset = strstr(help, "Unset, ");
+    char value[32];
+    if (unset && sscanf(unset, "Unset, it is %31[^,]", value) == 1)
+        printf("\nDefault: `%s`. Values: ", value);
+    else if (unset)
+        printf("\nDefault: unset. Values: ");
     else
         printf(*row->def ? "\nDefault: `%s`. Values: " : "\nDefault: empty%s. Values: ", row->def);
     put_values(&row->option);

@@ -1,7 +1,7 @@
 # The manual for browsers, in build/html; begin with index.html.
 html: $(B)/html/index.html
 
-$(B)/html/index.html: README.md $(wildcard man/*.[1-9] man/html.*)
+$(B)/html/index.html: man/README.md $(wildcard man/*.[1-9] man/html.*)
 	@command -v mandoc >/dev/null || { echo 'make html needs mandoc: run "make deps".' >&2; exit 1; }
 	$(call say,HTML)man/html.sh $(VERSION) $(@D)
 

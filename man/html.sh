@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The manual for browsers: html.sh VERSION FOLDER, called by `make html`. mandoc(1) makes the pages. Functions and
-# settings become links to where they are described; the index is README.md's table, headings and functions.
+# settings become links to where they are described; the index is man/README.md's tables, headings and functions.
 set -eu
 version=$1
 mkdir -p "$2"
@@ -82,10 +82,12 @@ headings() { # an item for each, without those that most pages have, and without
 }
 
 # shellcheck disable=SC2016
-pages() { # README.md's table
-    sed -nE '/^\| \[.*\(man\//{ s/man\/api/man/g; s/&/\&amp;/g; s/</\&lt;/g
-        s/\[`?([^]`]*)`?\]\(man\/([^)]*\.[1-9])(\.md)?\)/<a href="\2.html">\1<\/a>/g; s/`([^`]*)`/<code>\1<\/code>/g
-        s/^\| (.*) \| (.*) \|$/<dt>\1<\/dt><dd>\2<\/dd>/p; }' ../README.md
+pages() { # the headings and tables of man/README.md
+    sed -nE 's/&/\&amp;/g; s/</\&lt;/g; s/\(api\//(/
+        s/\[([^]]*)\]\(([^)]*\.[1-9])\.md\)/<a href="\2.html">\1<\/a>/; s/`([^`]*)`/<code>\1<\/code>/g
+        s/^## (.*)/<\/dl><h2>\1<\/h2><dl class="pages">/p
+        s/^\| (<a .*) \| (.*) \|$/<dt>\1<\/dt><dd>\2<\/dd>/p' README.md | sed '1s|^</dl>||'
+    echo '</dl>'
 }
 
 functions >"$tmp/functions"
@@ -103,7 +105,7 @@ settings >"$tmp/settings"
 <body>
 <h1>libevbus $version</h1>
 EOF
-    echo '<dl class="pages">' && pages && echo '</dl>'
+    pages
     echo '<h2>Topics</h2><ul class="index">' && headings && echo '</ul>'
     echo '<h2>Functions</h2><ul class="index">'
     sed -E 's|^(.*) (.*)$|<li><a href="\2"><code>\1</code></a></li>|' "$tmp/functions"

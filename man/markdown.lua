@@ -37,15 +37,24 @@ local function join_code(inlines)
     return joined
 end
 
+-- Items without a description share that of the next item, so their tags are joined.
 local function tagged_list(list)
-    return pandoc.BulletList(list.content:map(function(item)
-        local tag, blocks = item[1], item[2][1] or pandoc.List()
-        if blocks[1] and (blocks[1].t == "Plain" or blocks[1].t == "Para") then
-            tag = tag .. { pandoc.Str(":"), pandoc.Space() } .. blocks:remove(1).content
+    local items, tag = pandoc.List(), pandoc.List()
+    for index, item in ipairs(list.content) do
+        local blocks = item[2][1] or pandoc.List()
+        tag:extend(item[1])
+        if index < #list.content and stringify(pandoc.Div(blocks)):gsub("\u{A0}", ""):match("^%s*$") then
+            tag:extend({ pandoc.Str(","), pandoc.Space() })
+        else
+            if blocks[1] and (blocks[1].t == "Plain" or blocks[1].t == "Para") then
+                tag = tag .. { pandoc.Str(":"), pandoc.Space() } .. blocks:remove(1).content
+            end
+            blocks:insert(1, #blocks > 0 and pandoc.Para(tag) or pandoc.Plain(tag))
+            items:insert(blocks)
+            tag = pandoc.List()
         end
-        blocks:insert(1, #blocks > 0 and pandoc.Para(tag) or pandoc.Plain(tag))
-        return blocks
-    end))
+    end
+    return pandoc.BulletList(items)
 end
 
 -- Drops the page's header and footer. In other tables, a bold first row is the heading.

@@ -89,7 +89,7 @@ production_takes_another_host() {
 checklist_explains_production() {
     local key rest bad=0
     while read -r key rest; do
-        sed -n '/^## Production checklist/,/^## Concepts/p' man/evbus.7.md | grep -q "\`${key}[\`=]" ||
+        sed -n '/^## Production checklist/,/^## Setting up/p' man/evbus_production.7.md | grep -q "\`${key}[\`=]" ||
             { echo "the checklist does not name $key $rest" && bad=1; }
     done < <(production_settings)
     return $bad
@@ -119,6 +119,7 @@ for page in man/*.md README.md examples/migration/README.md; do
 done
 check 'the settings files of evbus_config(5) load' examples_load man/evbus_config.5.md 1
 check 'those of evbus_scaling(7) load' examples_load man/evbus_scaling.7.md 6
+check 'those of evbus_outages(7) load' examples_load man/evbus_outages.7.md 1
 check 'those of evbus_migration(7) load' examples_load man/evbus_migration.7.md 2
 check 'those of the migration examples load' examples_load examples/migration/README.md 1
 check 'production.conf loads' production_loads

@@ -190,6 +190,24 @@ links_exist() { # in the guides, as a forge follows them
     return "$bad"
 }
 
+index_has_every_guide() {
+    local page bad=0
+    for page in man/*.[157].md; do
+        grep -qF "(${page#man/})" man/README.md || { echo "man/README.md lacks $page" && bad=1; }
+    done
+    return "$bad"
+}
+
+guide_leads_on() { # each page of the guide ends with a link to the next one in the index
+    local page previous='' bad=0
+    while read -r page; do
+        [ -z "$previous" ] || tail -n 1 "man/$previous" | grep -qF "($page)" ||
+            { echo "man/$previous does not end with a link to $page" && bad=1; }
+        previous=$page
+    done < <(sed -nE '/^## The guide/,/^## /s/^\| \[.*\]\((.*)\) \|.*/\1/p' man/README.md)
+    [ -n "$previous" ] && return "$bad"
+}
+
 no_links_to_roff() {
     ! grep -rnoE --include='*.md' '\]\([^):]*evbus[a-z_-]*\.[1357][)#]' ./*.md examples lib man pkgconfig tests
 }
@@ -349,6 +367,8 @@ check 'errors are those of the code' errors_agree
 check 'metrics are those that Prometheus gets' metrics_agree
 check 'pages referred to exist' references_exist
 check 'links of the guides lead somewhere' links_exist
+check 'the index has every guide' index_has_every_guide
+check 'each page of the guide leads to the next' guide_leads_on
 check 'the roff form of the guides is up to date' man/roff.sh --check
 check 'the Markdown form of the C reference is up to date' man/markdown.sh --check
 check 'no link leads to roff; link to man/api/NAME.3.md' no_links_to_roff

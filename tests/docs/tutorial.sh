@@ -71,7 +71,7 @@ check 'also if the handler makes the flush time out' slow_hello_finishes memory:
 
 export EVBUS_REDIS_URL=unix://$work/no-server # the README leaves a URL in the shell
 mkdir "$work/blocks" && cd "$work" || exit 1
-sed -n "s/6390/$(free_ports 1)/; /^## Description/,/^## Production/p" "$top/man/evbus.7.md" |
+sed -n "s/6390/$(free_ports 1)/; /^## Description/,/^## See also/p" "$top/man/evbus.7.md" |
     awk '/^```/ { file = file ? "" : sprintf("blocks/%02d.%s", ++n, substr($0, 4)); next } file { print >file }'
 for block in blocks/*; do
     read -r first <"$block"
