@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The manual for browsers: html.sh VERSION FOLDER, called by `make html`. mandoc(1) makes the pages. Functions and
-# settings become links to where they are described; the index is man/README.md's tables, headings and functions.
+# settings become links to where they are described; the index is man/README.md's lists, headings and functions.
 set -eu
 version=$1
 mkdir -p "$2"
@@ -82,11 +82,11 @@ headings() { # an item for each, without those that most pages have, and without
 }
 
 # shellcheck disable=SC2016
-pages() { # the headings and tables of man/README.md
+pages() { # the headings and lists of man/README.md
     sed -nE 's/&/\&amp;/g; s/</\&lt;/g; s/\(api\//(/
         s/\[([^]]*)\]\(([^)]*\.[1-9])\.md\)/<a href="\2.html">\1<\/a>/; s/`([^`]*)`/<code>\1<\/code>/g
         s/^## (.*)/<\/dl><h2>\1<\/h2><dl class="pages">/p
-        s/^\| (<a .*) \| (.*) \|$/<dt>\1<\/dt><dd>\2<\/dd>/p' README.md | sed '1s|^</dl>||'
+        s/^- (<a .*<\/a>): (.*)/<dt>\1<\/dt><dd>\2<\/dd>/p' README.md | sed '1s|^</dl>||'
     echo '</dl>'
 }
 

@@ -204,7 +204,7 @@ guide_leads_on() { # each page of the guide ends with a link to the next one in 
         [ -z "$previous" ] || tail -n 1 "man/$previous" | grep -qF "($page)" ||
             { echo "man/$previous does not end with a link to $page" && bad=1; }
         previous=$page
-    done < <(sed -nE '/^## The guide/,/^## /s/^\| \[.*\]\((.*)\) \|.*/\1/p' man/README.md)
+    done < <(sed -nE '/^## The guide/,/^## /s/^- \[.*\]\((.*)\): .*/\1/p' man/README.md)
     [ -n "$previous" ] && return "$bad"
 }
 
