@@ -163,7 +163,7 @@ X(PUBLISH_RESEND, "publish.resend", BOOL, NULL, 0, 0, "yes", false, "",
 
 X(PUBLISH_COALESCE, "publish.coalesce", BOOL, NULL, 0, 0, "no", false, "",
   "send queued events of one type as one message, which takes less room in the history; not every "
-  "reader supports this: see evbus_scaling(7)")
+  "reader supports this: see evbus_batches(7)")
 X(PUBLISH_DEDUP, "publish.dedup", DURATION, NULL, 0, 2592000000, "0", false, "",
   "within this time, Redis accepts only one event with the same type and id, if the program has "
   "set the id. See evbus_delivery(7). 0 disables it")
@@ -279,11 +279,12 @@ X(METRICS_NAMES, "metrics.names", TEXT, NULL, 0, 4096, "", false, "",
 X(STATUS_ENABLED, "status.enabled", BOOL, NULL, 0, 0, "yes", false, "",
   "answer status requests, such as those of 'evbus services'; no: the bus is listed as silent")
 X(HEALTH_REQUIRE_REDIS, "health.require.redis", BOOL, NULL, 0, 0, "no", false, "",
-  "yes: the process is not ready while Redis is unreachable")
+  "yes: the process is not ready while Redis is unreachable. If no Redis is configured, it is "
+  "ready, and warns unless bus.mode is local-only")
 X(CLOSE_TIMEOUT, "close.timeout", DURATION, NULL, 0, 3600000, "5s", false, "",
   "time limit for closing the bus of evbus_default() at process exit")
 X(LOG_LEVEL, "log.level", CHOICE, "none|error|warning|info|debug", 0, 0, "warning", false,
   "LOG_LEVEL", "minimum level that is logged; info and debug need log.stderr or evbus_set_log()")
 X(LOG_STDERR, "log.stderr", BOOL, NULL, 0, 0, "no", false, "",
-  "log to standard error unless the program calls evbus_set_log(). Without that call and this "
-  "setting, only losses and faults are reported there; give it as no to silence those too")
+  "what goes to standard error unless the program calls evbus_set_log(). Unset, errors and "
+  "important warnings do; yes: the whole log; no: nothing")

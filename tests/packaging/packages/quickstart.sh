@@ -15,8 +15,9 @@ has() { # has FILE TEXT: within 60 s
     done
 }
 
-awk '/^```c$/ { on = 1; next } on && /^```$/ { exit } on' "$readme" >hello.c
-build=$(grep '^cc hello.c ' "$readme")
+mkdir examples
+awk '/^```c$/ { on = 1; next } on && /^```$/ { exit } on' "$readme" >examples/hello.c
+build=$(grep '^cc examples/hello.c ' "$readme")
 eval "$build" >alone
 has alone 'task.created 7'
 
