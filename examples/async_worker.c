@@ -35,12 +35,14 @@ static void close_if_finished(void)
         on_closed(rc, NULL);
 }
 
-/* The job is acknowledged only when Redis has the events that name it as their input. With the
- * job's id, a redelivered job publishes no duplicate. */
+/* The job is acknowledged only when Redis has the events that name it as their input. A
+ * redelivered job can publish this follow-up again. */
 static int publish_result(evbus_event *job)
 {
+    size_t length;
+    const char *order = evbus_event_data(job, &length);
     evbus_event *booked = evbus_event_new("parcel.booked");
-    int rc = evbus_event_set_id(booked, evbus_event_id(job));
+    int rc = evbus_event_set_json(booked, order, length);
     rc = rc < 0 ? rc : evbus_event_set_input(booked, job);
     rc = rc < 0 ? rc : evbus_publish_event(bus, booked, 0);
     evbus_event_unref(booked);
@@ -101,7 +103,6 @@ int main(void)
 
     evbus_config *config = evbus_config_new();
     if (evbus_config_set(config, "log.stderr", "yes") < 0 ||
-        evbus_config_set(config, "publish.dedup", "1h") < 0 ||
         evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
         evbus_config_load_env(config, NULL) < 0)
         errx(1, "%s", evbus_last_error());

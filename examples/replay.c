@@ -57,7 +57,12 @@ int main(int argc, char **argv)
     const char *path = argc > 1 ? argv[1] : NULL;
     char option[80], end[64] = "";
     evbus_event *event;
-    evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
+    if (argc > 2 || (path && path[0] == '-')) {
+        fprintf(stderr, "usage: replay [FILE]\n");
+        return 2;
+    }
+    /* Any other role trims the history, possibly to shorter limits than the services have. */
+    evbus *bus = evbus_open_env(NULL, "bus.role=observer log.stderr=yes correlation.inherit=yes");
     evbus_queue *queue = evbus_queue_open(bus, "full=lag"); /* bounded, and loses nothing */
     where_to_begin(path, option, sizeof option);
     evbus_sub *gaps = evbus_queue_subscribe(queue, "evbus.gap", NULL, 0); /* reports lost events */

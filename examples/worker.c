@@ -13,11 +13,8 @@ static int send_invoice(evbus_sub *sub, evbus_event *job, void *bus)
         return -1; /* retried, and then a dead letter */
     printf("invoice for order %s\n", order);
 
-    /* With the job's id, a redelivered job publishes no duplicate. */
-    evbus_event *sent = evbus_event_new("invoice.sent");
-    int rc = evbus_event_set_id(sent, evbus_event_id(job));
-    rc = rc < 0 ? rc : evbus_publish_event(bus, sent, 0);
-    evbus_event_unref(sent);
+    /* A redelivered job can publish this follow-up again. */
+    int rc = evbus_publish(bus, "invoice.sent", evbus_event_data(job, NULL));
     return rc < 0 ? -1 : 0; /* 0 acknowledges the job */
 }
 
@@ -31,8 +28,7 @@ int main(void)
     sigprocmask(SIG_BLOCK, &stop, NULL); /* before any thread */
     setvbuf(stdout, NULL, _IOLBF, 0);
 
-    evbus *bus = evbus_open_env(NULL, "log.stderr=yes publish.dedup=1h "
-                                      "correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
     evbus_sub *sub = evbus_subscribe(bus, "order.paid",
                                      "group=invoices retries=3 "
                                      "deliver=workers key=none",
