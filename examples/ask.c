@@ -5,11 +5,13 @@
  *   ask TEXT...    sends each text as a request, and prints the reply
  *   ask            does both in one process, without Redis
  *
- * ASK_TIMEOUT_MS limits each wait; the default is 5000.
+ * ASK_TIMEOUT_MS limits each wait; the default is 5000. This is an interactive demonstration. For a
+ * service, start from service.c.
  */
 #include <ctype.h>
 #include <evbus.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -72,12 +74,24 @@ static void on_sigterm(int number)
     dup2(open("/dev/null", O_WRONLY), STDIN_FILENO);
 }
 
+static int input_has_ended(void)
+{
+    char text[256];
+    struct pollfd input = {.fd = STDIN_FILENO, .events = POLLIN};
+    return poll(&input, 1, 0) == 1 && read(STDIN_FILENO, text, sizeof text) <= 0;
+}
+
 static int serve(evbus *bus, char **unused)
 {
     (void)unused;
     signal(SIGTERM, on_sigterm);
     responder = evbus_subscribe(bus, "text.upper", NULL, on_request, bus);
-    int rc = responder ? evbus_sub_wait(responder, timeout_ms) : -1;
+    int rc = responder ? evbus_sub_wait(responder, 0) : -1;
+    while (rc == EVBUS_ETIMEDOUT) { /* an unreachable Redis only delays the subscription */
+        if (input_has_ended())
+            return 0;
+        rc = evbus_sub_wait(responder, 100);
+    }
     puts(rc == 0 ? "serving" : evbus_last_error());
     fflush(stdout);
     while (rc == 0 && getchar() != EOF)
@@ -97,12 +111,16 @@ int main(int argc, char **argv)
     int (*work)(evbus * bus, char **texts) = argc == 1                       ? both
                                              : strcmp(argv[1], "serve") == 0 ? serve
                                                                              : ask_all;
+    if (argc > 1 && strcmp(argv[1], "--help") == 0) {
+        fprintf(stderr, "usage: ask [serve | TEXT...]\n");
+        return 2;
+    }
     const char *limit = getenv("ASK_TIMEOUT_MS");
     if (limit)
         timeout_ms = atoi(limit);
     const char *settings = "log.stderr=yes correlation.inherit=yes";
     evbus *bus = work == both ? evbus_open_url("", settings) : evbus_open_env(NULL, settings);
-    if (!bus || (work != both && evbus_wait_connected(bus, timeout_ms) != 0)) {
+    if (!bus || (work == ask_all && evbus_wait_connected(bus, timeout_ms) != 0)) {
         fprintf(stderr, "%s\n", evbus_last_error());
         evbus_free(bus);
         return 1;

@@ -3,7 +3,8 @@
  * these commands from standard input:
  *   drop ID   announces that the template has changed in the database
  *   get ID    prints the template, from the cache if possible
- * EVBUS_REDIS_URL names the Redis. Without one, the process works alone.
+ * EVBUS_REDIS_URL names the Redis. Without one, the process works alone. This is an interactive
+ * demonstration, which ends with its input. For a service, start from service.c.
  *
  * - Events only remove entries, and values come only from the database. So the order of events
  *   does not matter, and neither do duplicates.
@@ -156,9 +157,12 @@ int main(void)
             failed = publish(bus, "config.template.invalidated", id) < 0;
         else if (sscanf(line, "get %63s", id) == 1)
             printf("%s: %s\n", id, get(bus, id).text);
-    failed = failed || evbus_close(bus, 30000) < 0;
     if (failed)
         fprintf(stderr, "%s\n", evbus_last_error());
+    if (bus && evbus_close(bus, 30000) < 0) { /* even after a failure, sends the earlier events */
+        fprintf(stderr, "%s\n", evbus_last_error());
+        failed = true;
+    }
     for (size_t i = 0; i < sizeof subs / sizeof subs[0]; i++)
         evbus_unsubscribe(subs[i]);
     evbus_free(bus);

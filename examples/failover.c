@@ -61,6 +61,10 @@ static int publish_ticks(evbus *bus, long count, long *published)
 int main(int argc, char **argv)
 {
     long last = 0, published = 0, count = argc > 1 ? strtol(argv[1], NULL, 10) : 600;
+    if (count < 1) {
+        fprintf(stderr, "usage: failover [COUNT]\n");
+        return 2;
+    }
     setvbuf(stdout, NULL, _IOLBF, 0);
     signal(SIGTERM, on_sigterm);
     evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");

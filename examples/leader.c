@@ -1,7 +1,6 @@
 /*
  * leader.c - of several copies, the leader schedules tasks, until SIGTERM. They can start before
  * Redis. Set EVBUS_REDIS_URL. A folder stands for their database: the file ID.pending is a task.
- *
  *   mkdir tasks; ./leader tasks & ./leader tasks &
  *   touch tasks/7.pending; evbus pub task.created '{"id":7}'    scheduled at once
  *   touch tasks/8.pending                                       no event: a poll finds it
@@ -17,6 +16,10 @@
 #include <string.h>
 #include <unistd.h>
 
+/* when=always also polls while Redis is connected, which finds a task whose event was lost. With
+ * away=last, the leader keeps polling in an outage, and may overlap with its successor. */
+#define OPTIONS "leader=scheduler poll=2s when=always away=last retries=3 deliver=workers key=all"
+
 /* One transaction, which refuses a former leader's lower fencing token. It is idempotent, because
  * an event and a poll can find the same task. evbus_leaders(7) shows the same in SQL. */
 static int schedule(int folder, long id, const char *token, const char *found_by)
@@ -29,9 +32,8 @@ static int schedule(int folder, long id, const char *token, const char *found_by
         warn("cannot read the fencing token");
     else if (strtoll(token, NULL, 10) < strtoll(highest, NULL, 10))
         warnx("task %ld: refused, because a newer leader has written", id);
-    else if (pwrite(fence, token, strlen(token), 0) < 0)
-        warn("cannot store the fencing token");
-    else if ((rc = renameat(folder, pending, folder, scheduled)) == 0)
+    else if (pwrite(fence, token, strlen(token), 0) > 0 &&
+             (rc = renameat(folder, pending, folder, scheduled)) == 0)
         printf("task %ld scheduled by %s, fencing token %s\n", id, found_by, token);
     else if (errno == ENOENT)
         rc = 0; /* no longer pending */
@@ -47,11 +49,10 @@ static int on_task(evbus_sub *sub, evbus_event *event, void *tasks)
 {
     (void)sub;
     const char *token = evbus_event_attr(event, "evbus.fence");
-    if (strcmp(evbus_event_type(event), "evbus.poll") != 0) {
-        const char *id = evbus_event_field(event, "id");
+    const char *id = evbus_event_field(event, "id");
+    if (strcmp(evbus_event_type(event), "evbus.poll") != 0)
         return id ? schedule(dirfd(tasks), strtol(id, NULL, 10), token, "event")
                   : evbus_event_reject(event, "the task has no id");
-    }
     rewinddir(tasks);
     for (const struct dirent *task; (task = readdir(tasks));)
         if (strstr(task->d_name, ".pending")) /* the next poll retries a failure */
@@ -72,12 +73,9 @@ int main(int argc, char **argv)
     sigprocmask(SIG_BLOCK, &stop, NULL); /* before any thread */
     setvbuf(stdout, NULL, _IOLBF, 0);
 
-    /* Without bus.mode=hybrid, every copy whose URL is missing would lead. With away=last, the
-     * leader keeps polling in an outage, and may overlap with its successor: hence the token. */
+    /* Without bus.mode=hybrid, every copy whose URL is missing would lead. */
     evbus *bus = evbus_open_env(NULL, "bus.mode=hybrid log.stderr=yes correlation.inherit=yes");
-    const char *options =
-        "leader=scheduler poll=2s when=always away=last retries=3 deliver=workers key=all";
-    evbus_sub *sub = evbus_subscribe(bus, "task.created", options, on_task, tasks);
+    evbus_sub *sub = evbus_subscribe(bus, "task.created", OPTIONS, on_task, tasks);
     if (!sub) /* also if the bus could not be opened */
         errx(1, "%s", evbus_last_error());
     sigwait(&stop, &number);

@@ -1,6 +1,7 @@
 /*
  * own_loop.c - a bus on this program's own libevent loop: handlers run between the program's other
- * callbacks, on its thread, and need no lock. Needs libevent to link.
+ * callbacks, on its thread, and need no lock. Needs libevent to link. It uses no Redis and ignores
+ * the environment; async_worker.c shows how to read the settings.
  */
 #include <evbus_libevent.h>
 #include <event2/event.h>

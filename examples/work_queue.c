@@ -5,6 +5,8 @@
  *   work_queue work crash    the same, but dies in the middle of its third job
  *   work_queue submit N      publishes N jobs; the fourth always fails
  *
+ * This is a demonstration. For a service, start from worker.c.
+ *
  * EVBUS_REDIS_URL names the Redis. Other workers take over a crashed worker's jobs after
  * EVBUS_GROUP_RECLAIM (60s). A job that crashes every worker becomes a dead letter. A job is
  * redelivered if its worker dies before acknowledging it, so the handler must be idempotent: for
@@ -17,6 +19,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#define SETTINGS "log.stderr=yes correlation.inherit=yes"
 
 static int crash_at; /* 0: never */
 
@@ -31,7 +35,7 @@ static int do_job(evbus_sub *sub, evbus_event *job, void *user)
 {
     (void)sub;
     (void)user;
-    if (--crash_at == 0)
+    if (crash_at > 0 && --crash_at == 0)
         _exit(7);
     if (evbus_event_field(job, "broken"))
         return -1; /* retried EVBUS_GROUP_RETRIES times, then published as "job.dead" */
@@ -100,13 +104,20 @@ static int submit(evbus *bus, int count)
 
 int main(int argc, char **argv)
 {
+    int is_worker = argc > 1 && !strcmp(argv[1], "work");
+    int is_unknown = argc > 1 && !is_worker && strcmp(argv[1], "submit") != 0;
+    if (is_unknown || (argc > 2 && argv[2][0] == '-')) {
+        fprintf(stderr, "usage: work_queue work [crash] | work_queue submit N\n");
+        return 2;
+    }
     sigset_t ends;
     sigemptyset(&ends);
     sigaddset(&ends, SIGTERM);
     sigaddset(&ends, SIGINT);
-    evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
+    /* Without publish.wait, a fast publisher overflows its outbox, which drops jobs. */
+    evbus *bus = evbus_open_env(NULL, is_worker ? SETTINGS : SETTINGS " publish.wait=30s");
     int rc = bus ? 0 : -1;
-    if (rc == 0 && argc > 1 && !strcmp(argv[1], "work")) {
+    if (rc == 0 && is_worker) {
         sigprocmask(SIG_BLOCK, &ends, NULL); /* work() waits for them */
         crash_at = argc > 2 ? 3 : 0;
         rc = work(bus);

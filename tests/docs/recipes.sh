@@ -128,7 +128,7 @@ shows() { "${@:2}" | grep -e "$1"; } # shows PATTERN COMMAND...
 declare -A types=([worker]=order.paid [responder]=price.get [loop]=image.added [letters]=order.paid.dead
     [schedule]=report.due [stock]=stock.query [rate]=api.call [slots]=export.csv [debounce]=doc.edited
     [expiry]=code.send [priorities]=mail.bulk [batches]=row.added [work_queue]=job [ask]=text.upper [failover]=demo.tick
-    [async_worker]=order.packed
+    [async_worker]=order.packed [service]=config.changed [durable]=order.shipped
     [cancel]=book.render [cache_invalidation]=config.template.invalidated [task_scheduler]=task.created [queue_poll]=any.type)
 
 publish_unexpected() { # publish_unexpected TYPE
@@ -261,14 +261,17 @@ start_early cache_invalidation "$B/cache_invalidation"
 start_early task_scheduler "$B/task_scheduler" coordinator "$work/tasks"
 start_early async_worker "$B/async_worker"
 start_early work_queue "$B/work_queue" work
+start_early ask env ASK_TIMEOUT_MS=40000 "$B/ask" serve
+mkdir "$work/projection" "$work/pending"
+start_early service "$B/service"
+start_early durable "$B/durable" "$work/projection"
+start_early leader "$B/leader" "$work/pending"
 for name in "${!early_pids[@]}"; do
     check "$name logs the outage" within has_line "$name" 'warning.*redis'
 done
 
 redis-server --port 0 --unixsocket "$work/redis" --dir "$work" --save '' --appendonly no >"$work/redis.out" 2>&1 &
 check 'a redis-server' within redis ping
-
-start_early ask env ASK_TIMEOUT_MS=40000 "$B/ask" serve
 
 recipe_groups=(invoices prices resize letters reports workers api exports edits codes mail.urgent mail.bulk rows books
     parcels)

@@ -200,6 +200,9 @@ start_persistent_redis() { # sets server
     within shows PONG redis ping
 }
 
+# A redelivered job repeats its follow-up.
+has_invoices() { diff <(stored invoice.sent '"data":\{"id":([0-9]+)' | sort -nu) <(seq "$1"); } # has_invoices COUNT
+
 # Redis is killed with jobs in flight and waiting. Three publishers then wait a week for it, and are killed too.
 run_outage() {
     local n
@@ -219,7 +222,7 @@ run_outage() {
     for n in 1 2 3; do
         with_outage_settings "shop$n" spawn 1 worker
     done
-    within has_events invoice.sent $((4 * load)) && all_acknowledged && has_events order.paid $((4 * load)) &&
+    within has_invoices $((4 * load)) && all_acknowledged && has_events order.paid $((4 * load)) &&
         diff <(lines ^invoice | cut -d ' ' -f 4 | sort -nu) <(seq $((4 * load)))
 }
 

@@ -35,9 +35,12 @@ check 'the reminders compile without a log' compile_example reminders examples/t
 start_quiet ask serve
 start_quiet async_worker
 start_quiet cache_invalidation
+start_quiet durable "$work/projection"
 start_quiet failover 100000
+start_quiet leader "$work/pending"
 start_quiet queue_poll
 start_quiet reminders
+start_quiet service
 start_quiet task_scheduler coordinator "$work/quiet_tasks"
 start_quiet work_queue work
 
