@@ -59,6 +59,10 @@ for name in requester hello own_loop tracing batch_analytics; do
 done
 EVBUS_REDIS_URL=memory:// check 'hello runs on memory://' run_quiet hello
 check 'the worker is quiet until a job fails' is_quiet worker
+check 'durable handles the order without a log' within has_line durable '^order 7'
+kill "${quiet_pids[durable]}" # it would report the invalid order too
+check 'durable ends without a log' within has_ended "${quiet_pids[durable]}"
+unset 'quiet_pids[durable]'
 check 'a job fails' supply_input letters
 check 'the worker reports that' within grep 'failure in the handler' "$work/worker.err"
 check 'so does the handler of the stale job' within grep stale "$work/expiry.err"
