@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# A binding's tests on a runtime in B/runtimes/. `make check-runtimes` calls this script through a link that has the
-# runtime's name. B is the build folder.
+# The tests of a binding or an FFI example on a runtime in B/runtimes/. `make check-runtimes` calls this script through
+# a link that has the runtime's name. B is the build folder.
 set -u
 . tests/harness/check.sh
 B=$(realpath "${B:-build}")
@@ -26,6 +26,11 @@ node_*) # not with "npm test", because Node.js 18 lacks --test-timeout
     for file in test/*.test.js; do
         check "$file" "$bin/node" --test --test-reporter=spec "$file"
     done
+    ;;
+java_*) exec tests/variants/runtimes/ffi_service.sh java ;;
+dotnet_*)
+    export DOTNET_ROOT=${bin%/bin}/lib/dotnet
+    PATH=$DOTNET_ROOT:$PATH exec tests/variants/runtimes/ffi_service.sh dotnet
     ;;
 esac
 summary
