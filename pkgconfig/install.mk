@@ -14,6 +14,9 @@ DOCDIR ?= $(PREFIX)/share/doc/libevbus
 
 HEADERS := include/evbus.h include/evbus_test.h include/evbus_jansson.h include/evbus_libevent.h $(B)/evbus-ffi.h include/evbus.hpp
 CMAKE_FILES := evbus-config.cmake evbus-config-version.cmake
+# Installed side by side in DOCDIR/examples, and in its folder ffi.
+INSTALLED_EXAMPLES := $(wildcard examples/*.c) examples/deploy/production.conf examples/notifications/public/follow.js
+FFI_EXAMPLES := examples/ffi/Service.cs examples/ffi/Service.java
 # Pages may be built, too; make's own wildcard would not see those of this run.
 MAN = $(eval MAN := $(shell ls man/*.[1-9] $(B)/man/*.[1-9] 2>/dev/null))$(MAN)
 MAN_SECTIONS = $(sort $(patsubst .%,%,$(suffix $(MAN))))
@@ -21,7 +24,7 @@ INSTALLED = $(BINDIR)/evbus $(BINDIR)/evbus-gateway $(addprefix $(INCLUDEDIR)/,$
 	$(addprefix $(LIBDIR)/,libevbus.a libevbus-test.a $(MODULE) $(SO_LINK) $(SONAME) $(SO)) \
 	$(addprefix $(PKGCONFIGDIR)/,evbus.pc evbus-test.pc) $(addprefix $(CMAKEDIR)/,$(CMAKE_FILES)) \
 	$(foreach n,$(MAN_SECTIONS),$(addprefix $(MANDIR)/man$n/,$(notdir $(filter %.$n,$(MAN))))) \
-	$(patsubst %,$(DOCDIR)/%,$(wildcard examples/*.c)) $(DOCDIR)/examples/production.conf
+	$(addprefix $(DOCDIR)/examples/,$(notdir $(INSTALLED_EXAMPLES))) $(addprefix $(DOCDIR)/,$(FFI_EXAMPLES))
 
 # Folders go into evbus.pc, which no space survives; DESTDIR does not.
 REFUSE = $(foreach d,PREFIX BINDIR INCLUDEDIR LIBDIR PKGCONFIGDIR CMAKEDIR MANDIR DOCDIR, \
@@ -58,10 +61,11 @@ install: $(B)/evbus $(B)/man.ok $(wildcard $(B)/evbus-gateway) install-lib
 		-e 's|@MODULE_REQUIRE@|$(MODULE_REQUIRE)|'); }
 	[ ! -e $(B)/$(MODULE) ] || $(INSTALL) -m 755 $(B)/$(MODULE) $(call to,$(LIBDIR)/$(MODULE))
 	$(foreach n,$(MAN_SECTIONS),$(INSTALL) -m 644 $(filter %.$n,$(MAN)) $(call to,$(MANDIR)/man$n) &&) :
-	$(INSTALL) -m 644 $(wildcard examples/*.c) examples/deploy/production.conf $(call to,$(DOCDIR)/examples)
+	$(INSTALL) -m 644 $(INSTALLED_EXAMPLES) $(call to,$(DOCDIR)/examples)
+	$(INSTALL) -m 644 $(FFI_EXAMPLES) $(call to,$(DOCDIR)/examples/ffi)
 
 # Of folders, those that are libevbus's alone.
 uninstall:
 	$(REFUSE)rm -f $(foreach f,$(INSTALLED),$(call to,$f))
 	@rmdir $(call to,$(LIBDIR)/cmake/evbus) $(call to,$(LIBDIR)/$(dir $(MODULE))) \
-		$(call to,$(DOCDIR)/examples) $(call to,$(DOCDIR)) 2>/dev/null || :
+		$(call to,$(DOCDIR)/examples/ffi) $(call to,$(DOCDIR)/examples) $(call to,$(DOCDIR)) 2>/dev/null || :
