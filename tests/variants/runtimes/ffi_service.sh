@@ -70,7 +70,7 @@ has_invoices() { # has_invoices COUNT: in Redis, for each order up to COUNT, wit
         sort -nu | diff - <(seq "$1")
 }
 
-has_no_jobs() { evbus groups --json >groups && ! grep -E '"(waiting|in_hand)":[1-9]' groups; }
+has_no_jobs() { evbus groups --json >groups.json && ! grep -E '"(waiting|in_hand)":[1-9]' groups.json; }
 
 has_one_dead_letter() { evbus dead list --json >letters && [ "$(wc -l <letters)" = 1 ] && grep 'has no id' letters; }
 
