@@ -21,7 +21,7 @@ build_java() {
     local closing='subscribe("evbus.stopping", "", event -> System.out.println("closing"));'
     javac --release 22 -Xlint:all -Werror -d out "$examples/Service.java" &&
         sed -E "s/\b[58]000\b/40000/; /String price =/i $hold
-            /this::quotePrice/i $closing" "$examples/Service.java" >Service.java
+            /this::quotePrice/i $closing" "$examples/Service.java" >Service.java && javac -d out Service.java
 }
 
 build_dotnet() {
@@ -38,7 +38,7 @@ build_dotnet() {
 
 case $language in
 java)
-    service=(java --enable-native-access=ALL-UNNAMED -XX:-UsePerfData Service.java)
+    service=(java --enable-native-access=ALL-UNNAMED -XX:-UsePerfData -cp out Service)
     status_after_sigterm=143
     ;;
 dotnet)
