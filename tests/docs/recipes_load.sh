@@ -105,7 +105,8 @@ keeps_only_the_last_edits() {
     workers 3 debounce && seq $load | awk '{ print "{\"id\":" $1 % 10 "}" }' | evbus pub -l doc.edited &&
         within has_lines ^end $load && all_acknowledged &&
         seq -f '{"id":%g}' 0 9 | evbus pub -l doc.edited --correlation last-edit && all_acknowledged &&
-        evbus history --waiting --json >>"$work/load.out" && has_lines doc.settled 10 && has_lines last-edit 10
+        evbus history --waiting --json >>"$work/load.out" && has_lines doc.settled 10 && has_lines last-edit 10 &&
+        has_lines '"data":{"id":[0-9]}' 10
 }
 
 rejects_only_stale_jobs() {
