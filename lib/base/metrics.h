@@ -23,6 +23,8 @@
     X(dropped, "events dropped on the way to a handler or queue")                                  \
     X(discarded, "of these, the backlogs of subscriptions that the program ended")                 \
     X(undelivered, "of these, all others")                                                         \
+    X(dropped_closing, "undelivered events that were left when the bus ended")                     \
+    X(dropped_full, "all other undelivered events")                                                \
     X(batched, "events that joined a batch")                                                       \
     X(batched_dropped, "batched events whose batch could not be published")                        \
     X(batches_size, "batches closed at batch.events")                                              \

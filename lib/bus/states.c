@@ -147,7 +147,7 @@ void evb_states_clear(evbus *bus)
     atomic_store(&bus->states.current, 0);
 }
 
-/* Both parts of `dropped` have a counter, because a difference of two counters can decrease between
+/* Each part of `dropped` has a counter, because a difference of two counters can decrease between
  * two readings, which Prometheus takes for a restart. */
 void evb_states_note_drop(evbus *bus, const struct evb_drop *drop)
 {
@@ -161,9 +161,13 @@ void evb_states_note_drop(evbus *bus, const struct evb_drop *drop)
     case EVB_DROP_TOO_LARGE:
     case EVB_DROP_UNCLAIMED:
     case EVB_DROP_NO_MEMORY:
+        evb_count(&bus->metrics, EVB_COUNT_undelivered, drop->events);
+        evb_count(&bus->metrics, EVB_COUNT_dropped_full, drop->events);
+        break;
     case EVB_DROP_UNHANDLED:
     case EVB_DROP_UNREAD:
         evb_count(&bus->metrics, EVB_COUNT_undelivered, drop->events);
+        evb_count(&bus->metrics, EVB_COUNT_dropped_closing, drop->events);
         break;
     default:
         break;

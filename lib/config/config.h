@@ -76,6 +76,7 @@ enum evb_cfg_warning {
     EVB_WARNING_OTHER_PASSWORD, /* the password is from a source that names another server */
     EVB_WARNING_OTHER_DATABASE, /* likewise the database, or an alias's port */
     EVB_WARNING_PEM,            /* PEM text is ignored: TLS is off, or a file replaces it */
+    EVB_WARNING_NO_REDIS,       /* readiness requires Redis, but none is configured */
     EVB_WARNING_COUNT
 };
 const char *evb_config_warning(const evbus_config *config,

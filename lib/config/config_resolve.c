@@ -248,6 +248,15 @@ static const char *master_warning(const evbus_config *config)
            "set sentinel.hosts (REDIS_SENTINELS)";
 }
 
+static const char *no_redis_warning(const evbus_config *config)
+{
+    if (!evb_config_number(config, EVB_CFG_HEALTH_REQUIRE_REDIS) ||
+        evb_config_wants_redis(config) || evb_config_is_local(config))
+        return NULL;
+    return "health.require.redis=yes, but no Redis is configured, so the process is ready although "
+           "its events stay local: set redis.url (EVBUS_REDIS_URL), or bus.mode=local-only";
+}
+
 const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning which)
 {
     /* With channels of its own, a system is meant to be apart from others on this Redis. */
@@ -260,6 +269,8 @@ const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning 
         return NULL;
     if (which == EVB_WARNING_MASTER)
         return master_warning(config);
+    if (which == EVB_WARNING_NO_REDIS)
+        return no_redis_warning(config);
     if (which == EVB_WARNING_MEMORY || which == EVB_WARNING_SERVER) {
         bool applies = which == (memory_value(config) ? EVB_WARNING_MEMORY : EVB_WARNING_SERVER);
         return applies && evb_config_wants_redis(config) ? config->warnings[which] : NULL;

@@ -242,6 +242,8 @@ int evb_spool_open(struct evb_spool **out, const struct evb_spool_settings *sett
     evb_cond_init(&spool->changed);
     set.room = evb_ring_round_room(set.room);
     int error = evb_ring_open(&spool->ring, set.path, true);
+    if (!error && set.directory)
+        evb_file_inherit_owner(&spool->ring.file, set.directory);
     error = error ? error : evb_ring_read(&spool->ring, set.room);
     error = error ? error : open_parts(spool, &set); /* empty ones free their disk space first */
     spool->damaged += spool->ring.scan.damaged;

@@ -30,6 +30,7 @@ struct evb_spool_settings {
     bool sharded;            /* the bus uses a Cluster */
     const char *const *tags; /* the hash tags of a Cluster's partitions */
     int tag_count;
+    const char *directory; /* of outboxes, which `path` is in; NULL: none */
 };
 
 struct evb_spool;

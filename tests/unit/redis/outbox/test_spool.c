@@ -29,7 +29,7 @@ int fsync(int fd)
 
 static int try_open(bool sharded, enum evb_spool_sync sync)
 {
-    struct evb_spool_settings set = {path, 16384, sync, sharded, tags, (int)EVB_COUNT(tags)};
+    struct evb_spool_settings set = {path, 16384, sync, sharded, tags, (int)EVB_COUNT(tags), NULL};
     return evb_spool_open(&spool, &set, &test_log);
 }
 
