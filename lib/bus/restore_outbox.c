@@ -310,11 +310,14 @@ static int open_first(struct evbus *bus, struct evb_spool_settings set, enum evb
                       char path[EVB_DIRECTORY_PATH])
 {
     int error = EVBUS_EINVAL;
+    set.directory = bus->directory->path;
     for (int i = 0; error == EVBUS_EINVAL && i < EVB_DIRECTORY_FILES_MAX; i++) {
         if (bus->directory->files[i].state != state)
             continue;
         set.path = evb_directory_path(bus->directory, i, path);
         error = evb_spool_open(&bus->spool, &set, &bus->log);
+        if (!error)
+            bus->directory->files[i] = (struct evb_directory_file){.state = EVB_FILE_OWN};
     }
     return error;
 }

@@ -1,9 +1,13 @@
 /*
  * orphans.c - finds the files that ended processes have left in a directory of outboxes, and passes
  * them to sender.c, one at a time. The loop decides when to search. A thread does the work, because
- * reading a file blocks. A bus without such a directory starts neither thread nor timer.
+ * reading a file blocks. When the bus ends, that thread reports the events that remain. A bus
+ * without such a directory starts neither thread nor timer.
  */
+#include "base/clock.h"
 #include "base/err.h"
+#include "base/plural.h"
+#include "base/rand.h"
 #include "base/thread.h"
 #include "base/wait.h"
 #include "features/features.h"
@@ -11,6 +15,10 @@
 #include "redis/outbox_file/directory.h"
 
 enum { SEARCH_MS = 5000, POLL_MS = 50, WARN_EVERY_MS = 60000 };
+enum { COUNT_MS = 250 }; /* how long closing examines more files once it has found a backlog */
+/* After a stall, every other process gets a search in which the file is unlocked. The random part
+ * keeps two failing processes from passing the file back and forth. */
+enum { RETRY_MS = 2 * SEARCH_MS, RETRY_JITTER_MS = 30000 };
 
 enum thread_state { THREAD_NONE, THREAD_RUNNING, THREAD_ENDED };
 enum request { REQUEST_NONE, REQUEST_SEARCH, REQUEST_STOP };
@@ -23,6 +31,7 @@ struct orphans {
     /* loop only */
     struct evb_timer timer;
     pthread_t thread;
+    bool is_stopping;
 
     /* the thread only; the loop while there is none */
     int64_t warned_ms;
@@ -89,10 +98,11 @@ static void count_events(struct orphans *orphans)
 }
 
 /* Other backlogs do not wait for this one's failover window. The file keeps it for a later pass. */
-static void await_sender(struct orphans *orphans, struct evb_sender *sender, int64_t backlog)
+static void await_sender(struct orphans *orphans, struct evb_sender *sender,
+                         struct evb_directory_file *file)
 {
-    int64_t in_other_files = atomic_load(&orphans->events) - backlog;
-    bool awaits_window = backlog == 0 || in_other_files == 0;
+    int64_t in_other_files = atomic_load(&orphans->events) - file->backlog;
+    bool awaits_window = file->backlog == 0 || in_other_files == 0;
     do {
         pause_briefly(orphans);
         evb_sender_poll(sender);
@@ -100,8 +110,10 @@ static void await_sender(struct orphans *orphans, struct evb_sender *sender, int
     } while (may_send(orphans->bus) && (sender->state == EVB_SENDER_SENDING ||
                                         (sender->state == EVB_SENDER_WINDOW && awaits_window)));
 
-    if (sender->state == EVB_SENDER_STALLED)
-        warn(orphans, evbus_last_error());
+    if (sender->state != EVB_SENDER_STALLED)
+        return;
+    file->retry_at_ms = evb_clock_mono_ms() + RETRY_MS + (int64_t)evb_rand_below(RETRY_JITTER_MS);
+    warn(orphans, evbus_last_error());
 }
 
 static void send_file(struct orphans *orphans, int number)
@@ -111,7 +123,7 @@ static void send_file(struct orphans *orphans, int number)
     struct evb_sender sender;
     int error = evb_sender_open(&sender, orphans->bus, evb_directory_path(directory, number, path));
     if (!error) {
-        await_sender(orphans, &sender, directory->files[number].backlog);
+        await_sender(orphans, &sender, &directory->files[number]);
         evb_sender_close(&sender);
     } else if (error != EVBUS_EINVAL) { /* else another bus has locked the file meanwhile */
         warn(orphans, evbus_last_error());
@@ -126,7 +138,9 @@ static void send_files(struct orphans *orphans, enum evb_file_state state)
 {
     struct evb_directory *directory = orphans->bus->directory;
     for (int i = 0; i < directory->count && may_send(orphans->bus); i++) {
-        if (directory->files[i].state != state || evb_directory_reclaim(directory, i) != state)
+        const struct evb_directory_file *file = &directory->files[i];
+        if (file->state != state || evb_clock_mono_ms() < file->retry_at_ms ||
+            evb_directory_reclaim(directory, i) != state)
             continue;
         count_events(orphans);
         send_file(orphans, i);
@@ -147,12 +161,35 @@ static void search(struct orphans *orphans)
         count_events(orphans);
 }
 
+/* No other process may run for a long time, so the operator must learn of these events. */
+static void report_remaining(struct orphans *orphans)
+{
+    struct evb_directory *directory = orphans->bus->directory;
+    int64_t until_ms = evb_clock_mono_ms() + COUNT_MS;
+    bool has_found = false;
+    int examined = 0;
+
+    evb_directory_list(directory); /* if that fails, the known files are examined */
+    while (examined < directory->count && (!has_found || evb_clock_mono_ms() < until_ms))
+        has_found |= evb_directory_examine(directory, examined++) == EVB_FILE_BACKLOG;
+    count_events(orphans);
+
+    long long events = atomic_load(&orphans->events);
+    if (events)
+        evb_log(&orphans->bus->log, EVB_LOG_TALLY,
+                "%s: %s%lld %s of ended processes %s in this directory: keep a process of the "
+                "service connected to Redis until orphaned_events is 0",
+                directory->path, examined < directory->count ? "at least " : "", events,
+                evb_plural(events, "event", "events"), evb_plural(events, "remains", "remain"));
+}
+
 static void *search_main(void *user)
 {
     struct orphans *orphans = user;
     while (await_search(orphans))
         search(orphans);
 
+    report_remaining(orphans);
     atomic_store(&orphans->thread_state, THREAD_ENDED);
     return NULL;
 }
@@ -169,13 +206,14 @@ static void send_request(struct orphans *orphans, enum request request)
 
 static void start_thread(struct orphans *orphans)
 {
+    atomic_store(&orphans->thread_state, THREAD_RUNNING); /* first, because it may end at once */
     int error = evb_thread_start(&orphans->thread, NULL, "evbus-orphans", search_main, orphans);
-    if (error) {
-        evb_fail(EVBUS_ESYS, "cannot start a thread: %s", evb_errno_text(error));
-        warn(orphans, evbus_last_error());
+    if (!error)
         return;
-    }
-    atomic_store(&orphans->thread_state, THREAD_RUNNING);
+
+    atomic_store(&orphans->thread_state, THREAD_NONE);
+    evb_fail(EVBUS_ESYS, "cannot start a thread: %s", evb_errno_text(error));
+    warn(orphans, evbus_last_error());
 }
 
 static void request_search(void *user)
@@ -223,15 +261,25 @@ static int open_orphans(struct evbus *bus)
     return 0;
 }
 
+/* A bus that ends before its first search needs the thread for its report. */
+static void stop_searching(struct orphans *orphans)
+{
+    orphans->is_stopping = true;
+    evb_timer_stop(&orphans->timer);
+    send_request(orphans, REQUEST_STOP);
+    if (atomic_load(&orphans->thread_state) == THREAD_NONE)
+        start_thread(orphans);
+}
+
 /* A closed bus holds no lock, and its counters are final. */
 static bool close_orphans(struct evbus *bus, enum evb_close_phase phase)
 {
     struct orphans *orphans = orphans_of(bus);
-    if (!bus->directory)
+    if (!bus->directory || !bus->spool)
         return true;
 
-    evb_timer_stop(&orphans->timer);
-    send_request(orphans, REQUEST_STOP);
+    if (!orphans->is_stopping)
+        stop_searching(orphans);
     return phase != EVB_CLOSE_SETTLE || atomic_load(&orphans->thread_state) != THREAD_RUNNING;
 }
 

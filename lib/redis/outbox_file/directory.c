@@ -48,8 +48,7 @@ static enum evb_file_state state_of(const struct evb_ring *ring)
     return is_damaged || ring->scan.acked ? EVB_FILE_RESIDUE : EVB_FILE_FINISHED;
 }
 
-/* Reads a locked file, unless it is unchanged: an orphan may wait through a long outage. A file is
- * truncated only after it was read under the same lock. */
+/* Reads a locked file, unless it is unchanged: an orphan may wait through a long outage. */
 static int read_file(struct evb_directory_file *file, struct evb_ring *ring, uint64_t room)
 {
     struct stat facts;
@@ -62,7 +61,7 @@ static int read_file(struct evb_directory_file *file, struct evb_ring *ring, uin
     file->state = error ? EVB_FILE_UNUSABLE : state_of(ring);
     file->backlog = error ? 0 : backlog_of(ring);
 
-    bool is_lasting = error ? error == EVBUS_EINVAL : file->state != EVB_FILE_FINISHED;
+    bool is_lasting = !error || error == EVBUS_EINVAL;
     file->changed = is_old && is_lasting ? facts.st_ctime : 0;
     file->is_reported = file->is_reported && error;
     return error;
@@ -73,10 +72,15 @@ static enum evb_file_state examine(struct evb_directory *directory, int number, 
     struct evb_directory_file *file = &directory->files[number];
     char path[EVB_DIRECTORY_PATH];
     struct stat facts;
+    if (file->state == EVB_FILE_OWN)
+        return file->state;
     if (lstat(evb_directory_path(directory, number, path), &facts) != 0 && errno == ENOENT) {
         *file = (struct evb_directory_file){.state = EVB_FILE_EMPTY};
         return file->state;
     }
+
+    if (reclaims && file->state == EVB_FILE_FINISHED)
+        file->changed = 0; /* a file is truncated only after it was read under the same lock */
 
     struct evb_ring ring;
     int result = evb_ring_open_locked(&ring, path);
@@ -84,7 +88,8 @@ static enum evb_file_state examine(struct evb_directory *directory, int number, 
         result = read_file(file, &ring, directory->room);
     else
         *file = (struct evb_directory_file){result < 0 ? EVB_FILE_UNUSABLE : EVB_FILE_LOCKED,
-                                            .is_reported = file->is_reported};
+                                            .is_reported = file->is_reported,
+                                            .retry_at_ms = file->retry_at_ms};
     if (reclaims && file->state == EVB_FILE_FINISHED && evb_file_truncate(&ring.file, 0) == 0)
         file->state = EVB_FILE_EMPTY;
     evb_ring_close(&ring);

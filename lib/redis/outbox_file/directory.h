@@ -19,6 +19,7 @@ enum evb_file_state {
     EVB_FILE_RESIDUE,  /* it has only a failover window, or damaged records to report */
     EVB_FILE_BACKLOG,
     EVB_FILE_LOCKED,
+    EVB_FILE_OWN, /* the bus's own file, which is never examined */
     EVB_FILE_UNUSABLE
 };
 
@@ -27,6 +28,8 @@ struct evb_directory_file { /* as of its last examination */
     int64_t backlog;  /* events */
     time_t changed;   /* the result holds while this is the file's st_ctime; 0: read it again */
     bool is_reported; /* as unusable */
+
+    int64_t retry_at_ms; /* monotonic: until then, this bus leaves the file to other processes */
 };
 
 struct evb_directory {

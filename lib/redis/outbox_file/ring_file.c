@@ -14,6 +14,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+enum { OPEN_FLAGS = O_RDWR | O_CLOEXEC | O_NOCTTY };
+
 static int fail_as(int code, const struct evb_file *file, const char *action, int error)
 {
     return evb_fail(code, "outbox.file: %s: cannot %s: %s", file->path, action,
@@ -37,7 +39,12 @@ int evb_file_open(struct evb_file *file, const char *path, bool create)
     *file = (struct evb_file){.path = evb_strdup(path), .fd = -1};
     if (!file->path)
         return evb_fail_memory();
-    file->fd = open(path, O_RDWR | O_CLOEXEC | O_NOCTTY | (create ? O_CREAT : 0), 0600);
+
+    if (create)
+        file->fd = open(path, OPEN_FLAGS | O_CREAT | O_EXCL, 0600);
+    file->is_new = file->fd >= 0;
+    if (!file->is_new) /* with O_CREAT, this creates the target of a symbolic link */
+        file->fd = open(path, OPEN_FLAGS | (create ? O_CREAT : 0), 0600);
     if (file->fd < 0)
         return fail(file, "open it", errno);
     evb_fork_own(file->fd, false); /* a child would keep the lock */
@@ -63,8 +70,8 @@ int evb_file_lock(const struct evb_file *file)
         return 0;
     if (errno != EWOULDBLOCK)
         return fail(file, "lock it", errno);
-    return evb_file_refuse(file, "another bus is using it; name a directory instead, in which each "
-                                 "bus gets its own file");
+    return evb_file_refuse(file, "another bus is using it; give each service its own path, and "
+                                 "name a directory for the processes of one service");
 }
 
 void evb_file_release(struct evb_file *file)
@@ -131,6 +138,23 @@ int evb_file_make_private(const struct evb_file *file)
     if (fstat(file->fd, &facts) == 0 && (facts.st_mode & 07777) == 0600)
         return 0;
     return fchmod(file->fd, 0600) == 0 ? 0 : fail(file, "set its mode to 0600", errno);
+}
+
+/* Only a new file changes its owner, because the directory's owner can link a name to any file. */
+void evb_file_inherit_owner(const struct evb_file *file, const char *directory)
+{
+    struct stat wanted, before;
+    if (!file->is_new || geteuid() != 0 || stat(directory, &wanted) != 0 || wanted.st_uid == 0)
+        return;
+    if (fstat(file->fd, &before) != 0 || fchown(file->fd, wanted.st_uid, wanted.st_gid) != 0)
+        return;
+
+    /* Without CAP_DAC_OVERRIDE, root has just locked itself out. */
+    int reopened = open(file->path, OPEN_FLAGS | O_NOFOLLOW | O_NONBLOCK);
+    if (reopened >= 0)
+        close(reopened);
+    else
+        (void)!fchown(file->fd, before.st_uid, before.st_gid);
 }
 
 int evb_file_sync(const struct evb_file *file)

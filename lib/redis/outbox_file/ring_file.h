@@ -12,6 +12,7 @@
 struct evb_file {
     char *path; /* owned; NULL: closed */
     int fd;
+    bool is_new; /* evb_file_open() has created it */
     bool is_released;
 };
 
@@ -30,6 +31,9 @@ int evb_file_truncate(const struct evb_file *file, uint64_t length);
 /* Reserves disk space for the first `length` bytes, and keeps their contents. */
 int evb_file_allocate(const struct evb_file *file, uint64_t length);
 int evb_file_make_private(const struct evb_file *file); /* mode 0600 */
+/* Gives a file that root has created to the owner of `directory`, who could not send it otherwise.
+ * The file stays root's if that fails, or if root could then no longer open it. */
+void evb_file_inherit_owner(const struct evb_file *file, const char *directory);
 int evb_file_sync(const struct evb_file *file);
 int evb_file_sync_directory(const struct evb_file *file);
 
