@@ -1,6 +1,6 @@
 // closing.test.js - closing while the event loop is blocked, and finalizers that run after closing.
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { test } from 'node:test';
 import { Bus } from '../index.js';
 
@@ -35,6 +35,18 @@ test('handlers and waiting loops keep their backlog, and an abandoned iterator d
 
   await Promise.all([closing, looping]);
   assert.deepEqual(counts, { serial: 100, concurrent: 100, loop: 100 });
+});
+
+test('a backlog that closing drops is reported once', () => {
+  const program = `
+    import { Bus } from ${JSON.stringify(new URL('../index.js', import.meta.url).href)};
+    const bus = new Bus();
+    bus.subscribe('entry')[Symbol.asyncIterator]();
+    for (let n = 0; n < 100; n++) bus.publish('entry', n);
+    await bus.close(${PATIENCE});`;
+  const { status, stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', program]);
+  assert.equal(status, 0, String(stderr));
+  assert.match(String(stderr), /^evbus: .*100 events .*dropped.*\n$/);
 });
 
 test('close() rejects if a backlog is left at its time limit', async () => {

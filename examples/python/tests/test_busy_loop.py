@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
 
 import evbus
-from support import until
+from support import run, until
 
 
 class BusyLoop(unittest.TestCase):
@@ -39,6 +39,19 @@ class BusyLoop(unittest.TestCase):
 
         asyncio.run(main())
         self.assertEqual(self.handled, list(range(100)))
+
+    def test_a_dropped_backlog_is_reported_once(self) -> None:
+        done = run(
+            """
+import evbus
+with evbus.Bus(close_timeout="60s") as bus:
+    unread = bus.events("entry", concurrency=2)
+    for number in range(100):
+        bus.publish("entry", number)
+"""
+        )
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertRegex(done.stderr, r"\A.*100 events .*dropped.*\n\Z")
 
     def test_closing_succeeds_if_the_backlog_is_finished_right_after_the_timeout(self) -> None:
         def block_beyond_timeout() -> None:

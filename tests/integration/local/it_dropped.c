@@ -225,6 +225,12 @@ START_TEST(closing_counts_a_backlog_that_nobody_takes)
     close_bus();
     ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 200);
     ck_assert_int_eq(atomic_load(&logged), 1);
+
+    char *metrics = evbus_metrics_text(bus);
+    ck_assert_ptr_nonnull(strstr(metrics, "where=\"subscription\",reason=\"closing\"} 200\n"));
+    ck_assert_ptr_nonnull(strstr(metrics, "where=\"subscription\",reason=\"full\"} 0\n"));
+    evbus_string_free(metrics);
+    ck_assert_int_eq(evbus_stat(bus, "undelivered"), 200);
 }
 END_TEST
 
