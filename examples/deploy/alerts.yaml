@@ -63,7 +63,8 @@ groups:
           summary: >-
             {{ $labels.bus }} ({{ $labels.instance }}) has lost about {{ printf "%.0f" $value }}
             events in 5 minutes. Location: {{ $labels.where }}, reason: {{ $labels.reason }}. See
-            {{ if eq $labels.where "subscription" }}"A slow subscriber"
+            {{ if eq $labels.reason "closing" }}"Shutdown is slow or hangs"
+            {{- else if eq $labels.where "subscription" }}"A slow subscriber"
             {{- else if eq $labels.reason "refused" }}"Channel permission denied"
             {{- else }}"Events were lost in an outage"{{ end }}.
 
@@ -88,6 +89,19 @@ groups:
             The outbox of {{ $labels.bus }} ({{ $labels.instance }}) is half full. When it is full,
             publishing fails or the oldest events are lost (outbox.full). Redis is unreachable, full or
             slow: run "evbus doctor" with the settings of this bus; see "The outbox is full".
+
+      # A bus reports 0 while another one tries to send the events, so the rule looks back.
+      - alert: EvbusOrphanedEvents
+        expr: >-
+          max_over_time(evbus_orphaned_events[2m]) > 0
+          unless ignoring (mode) evbus_mode{mode="degraded"} == 1
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            {{ $labels.bus }} ({{ $labels.instance }}) cannot send {{ printf "%.0f" $value }} events that
+            ended processes have left in its outbox directory. Its log gives the reason, after "cannot send
+            the events of ended processes". Run "evbus doctor" with its settings.
 
       - alert: EvbusGap
         expr: >-
@@ -230,9 +244,10 @@ groups:
             and all its other events wait. The log says "a handler held the loop for". Give these
             handlers deliver=workers; see "Events arrive late".
 
-      # Only processes that have served these metrics within a day.
+      # Only processes that have served these metrics within a day. In a port range, a reload leaves
+      # ports unused, so give those targets the label port_range="yes"; see README.md.
       - alert: EvbusNoAnswer
-        expr: up == 0 and on (env, job, instance) last_over_time(evbus_build_info[1d])
+        expr: up{port_range!="yes"} == 0 and on (env, job, instance) last_over_time(evbus_build_info[1d])
         for: 1m
         labels: {severity: page}
         annotations:

@@ -298,6 +298,32 @@ tests:
           - {labels: '{alertname="EvbusLoopHeld",instance="another server"}', value: 1}
           - {labels: '{alertname="EvbusNoAnswer",instance="never"}', value: 1}
 
+  - name: a reload leaves a port of a range unused, and a process with a fixed port ends
+    interval: 15s
+    input_series:
+      - {series: 'up{job="web",instance="range",port_range="yes"}', values: 1x10 0x30}
+      - {series: 'evbus_build_info{job="web",instance="range",port_range="yes",bus="shop"}', values: 1x10 stale}
+      - {series: 'up{job="web",instance="fixed"}', values: 1x10 0x30}
+      - {series: 'evbus_build_info{job="web",instance="fixed",bus="shop"}', values: 1x10 stale}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: [{labels: '{alertname="EvbusNoAnswer",instance="fixed"}', value: 1}]
+
+  - name: orphaned events stay although processes take turns, are sent, or wait in an outage
+    interval: 1m
+    input_series:
+      - {series: 'evbus_orphaned_events{instance="stuck",bus="shop"}', values: 50 0 50 0 50 0 50 0 50 0 50 0 50}
+      - {series: 'evbus_orphaned_events{instance="sent",bus="shop"}', values: 50x2 0x10}
+      - {series: 'evbus_orphaned_events{instance="outage",bus="shop"}', values: 50x12}
+      - {series: 'evbus_mode{instance="outage",bus="shop",mode="degraded"}', values: 1x12}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="EvbusOrphanedEvents",instance="stuck"}', value: 1}
+          - {labels: '{alertname="EvbusWithoutRedis",instance="outage"}', value: 1}
+
   - name: two events in a hundred take longer than 100 ms
     interval: 15s
     input_series:
