@@ -134,18 +134,20 @@ static void explain(const struct evb_redis *redis, const char *why, char *out, s
 }
 
 /* Each reason is a warning once: the `last` address speaks for all, and one shard for all that
- * share its connection. */
+ * share its connection. Those may fail for different reasons, so each also remembers its own. */
 static void log_loss(struct evb_redis *redis, enum evb_redis_state was, bool last, int error,
                      const char *text)
 {
     struct evb_trunks *trunks = redis->set.trunks;
-    char *told = trunks ? trunks->told : redis->told;
     bool begins = !trunks && (was == EVB_REDIS_READY || redis->backoff.attempts == 0);
-    bool news = begins || (last && strcmp(text, told) != 0);
+    bool is_known = !strcmp(text, redis->told) || (trunks && !strcmp(text, trunks->told));
+    bool news = begins || (last && !is_known);
     int repeated = trunks ? EVBUS_LOG_DEBUG : EVBUS_LOG_INFO;
     evb_client_report(redis->client, news ? EVB_LOG_OUTAGE : repeated, error, text);
-    if (news)
-        snprintf(told, EVB_FAULT_TEXT, "%s", text);
+    if (news || last)
+        snprintf(redis->told, sizeof redis->told, "%s", text);
+    if (news && trunks)
+        snprintf(trunks->told, sizeof trunks->told, "%s", text);
 }
 
 static bool has_untried_password(const struct evb_redis *redis, int error)

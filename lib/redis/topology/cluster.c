@@ -324,13 +324,26 @@ void evb_cluster_refresh(struct evb_cluster *cluster)
         search(cluster, now_ms);
 }
 
+/* All seats that lack a master name the same slot, so that the log reports their fault once. */
+static int first_unserved_slot(const struct evb_cluster *cluster, const struct evb_seat *seat)
+{
+    int slot = seat->slot;
+    EVB_LIST_EACH(&cluster->seats, entry) {
+        const struct evb_seat *other = evb_container(entry, struct evb_seat, node);
+        if (!other->host.port && other->slot < slot)
+            slot = other->slot;
+    }
+    return slot;
+}
+
 int evb_cluster_explain(const struct evb_cluster *cluster, const struct evb_seat *seat, char *out,
                         size_t room)
 {
     const struct evb_cluster_node *pending = first_open(cluster);
     struct evb_search_error error = cluster->error;
     if (cluster->answered) {
-        snprintf(out, room, "no master of the cluster has slot %d", seat->slot);
+        snprintf(out, room, "no master of the cluster has slot %d",
+                 first_unserved_slot(cluster, seat));
         return EVBUS_EAWAY;
     }
     if (pending) {

@@ -151,6 +151,40 @@ START_TEST(bad_seeds_are_skipped)
 }
 END_TEST
 
+static void count_line(int level, const char *line, void *user)
+{
+    (void)level, (void)line;
+    atomic_fetch_add((atomic_int *)user, 1);
+}
+
+static bool has_failed_often(void *bus)
+{
+    return evbus_stat(bus, "connect_errors") >= 200;
+}
+
+/* With _i, half of the slots are assigned, but to a master that is gone. Then the two reasons can
+ * alternate in the first attempts of the 16 partitions. */
+START_TEST(unassigned_slots_do_not_flood_the_log)
+{
+    atomic_int warnings = 0;
+    struct server *seed = start_removed_node("");
+    if (_i) {
+        configure(seed, "cluster-announce-port", text_of("%d", server_free_port()));
+        ck_assert_int_ge(server_command(seed, "CLUSTER ADDSLOTSRANGE 0 8191"), 0);
+    }
+
+    evbus *bus = bus_with("cluster.nodes", text_of("127.0.0.1:%d", seed->port), "reconnect.backoff",
+                          "10ms", "reconnect.backoff.max", "20ms", NULL);
+    evbus_set_log(bus, EVBUS_LOG_WARNING, count_line, &warnings);
+    ck_assert(until(has_failed_often, bus, SOON));
+    bus_end(bus);
+
+    ck_assert_int_ge(warnings, 1);
+    ck_assert_int_le(warnings, _i ? 16 : 1);
+    server_free(seed);
+}
+END_TEST
+
 /* The first address refuses connections, is silent, or belongs to a removed node. */
 START_TEST(every_address_of_a_seed_is_tried)
 {
@@ -412,6 +446,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("discovery");
     suite_add(suite, NULL, bad_seeds_are_skipped, 90);
+    suite_add_loop(suite, NULL, unassigned_slots_do_not_flood_the_log, 90, 2);
     suite_add(suite, NULL, every_address_of_a_seed_is_tried, 90);
     suite_add(suite, NULL, every_address_of_a_sentinel_is_tried, 90);
     suite_add(suite, NULL, slow_lookups_succeed, 90);
