@@ -31,6 +31,30 @@ static void overflow_queue(evbus *bus, const char *options)
     evbus_queue_free(queue);
 }
 
+static void leave_explicit_backlog(evbus *bus, bool closes)
+{
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(queue, "t", "ack=explicit", 0);
+    for (int i = 0; i < 11; i++)
+        evbus_publish(bus, "t", "1");
+    if (closes)
+        evbus_close(bus, -1);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+}
+
+/* Leaves two files with an event each. The next bus takes the first as its own. */
+static void leave_outbox_files(void)
+{
+    evbus *buses[2];
+    for (int i = 0; i < 2; i++) {
+        buses[i] = evbus_open_env(NULL, "log.stderr=no");
+        evbus_publish(buses[i], "t", "1");
+    }
+    for (int i = 0; i < 2; i++)
+        evbus_free(buses[i]);
+}
+
 static void publish_in_an_outage(evbus *bus, const char *steps)
 {
     struct wait wait = wait_for(SOON);
@@ -55,6 +79,8 @@ static int run_program(const char *steps)
         setrlimit(RLIMIT_FSIZE, &(struct rlimit){FILE_LIMIT, FILE_LIMIT});
     if (strstr(steps, "default-log"))
         evbus_set_log(NULL, 0, NULL, NULL);
+    if (strstr(steps, "orphans"))
+        leave_outbox_files();
     evbus *bus = evbus_default();
     if (strstr(steps, "own-log"))
         evbus_set_log(bus, 0, NULL, NULL);
@@ -62,7 +88,11 @@ static int run_program(const char *steps)
         dup2(STDOUT_FILENO, STDERR_FILENO);
     if (strstr(steps, "comma")) /* a warning on this thread */
         evbus_unsubscribe(evbus_subscribe(bus, "t", "claim=a,size=3", handle_ok, NULL));
-    if (strstr(steps, "queue"))
+    if (strstr(steps, "explicit"))
+        leave_explicit_backlog(bus, strstr(steps, "close"));
+    else if (strstr(steps, "close"))
+        evbus_close(bus, -1);
+    else if (strstr(steps, "queue"))
         overflow_queue(bus, strstr(steps, "size="));
     else
         publish_in_an_outage(bus, steps);
@@ -80,8 +110,10 @@ static void run(const char *steps, const char *setting, int out, int error)
 {
     char path[200];
     snprintf(path, sizeof path, "EVBUS_REDIS_PATH=%s/no-server", suite_folder());
-    char *environment[] = {strstr(steps, "queue") ? "EVBUS_BUS_MODE=local-only" : path,
-                           "EVBUS_CLOSE_TIMEOUT=50ms", (char *)setting, NULL};
+    char *mode = strstr(steps, "queue") ? "EVBUS_BUS_MODE=local-only" : path;
+    char *environment[] = {strstr(steps, "empty-url") ? "EVBUS_REDIS_URL=" : mode,
+                           "EVBUS_CLOSE_TIMEOUT=50ms", "EVBUS_OUTBOX_BYTES=4MiB", (char *)setting,
+                           NULL};
     char *words[] = {(char *)self, "program", (char *)steps, NULL};
     int status;
     pid_t pid = fork();
@@ -135,6 +167,10 @@ static const struct {
     {"queue size=10", "EVBUS_LOG_LEVEL=warning", "1 event was dropped"},
     {"queue size=10", "EVBUS_LOG_LEVEL=debug", "1 event was dropped"},
     {"queue size=10", "LOG_LEVEL=info", "1 event was dropped"},
+    {"explicit queue close", NULL, "11 events that waited for handlers were dropped"},
+    {"explicit queue close", "EVBUS_LOG_STDERR=yes", "11 events that waited for handlers"},
+    {"own-log explicit queue close", NULL, NULL},
+    {"explicit queue", NULL, NULL}, /* unsubscribing */
 };
 
 START_TEST(only_unexpected_drops_are_written)
@@ -147,12 +183,51 @@ START_TEST(only_unexpected_drops_are_written)
     int drops = 0, others = 0;
     ck_assert_msg(!line || strstr(output, line), "%s", output);
     for (char *rest, *at = strtok_r(output, "\n", &rest); at; at = strtok_r(NULL, "\n", &rest)) {
-        drops += strstr(at, " dropped ") != NULL;
-        others += strstr(at, " dropped ") == NULL;
+        drops += strstr(at, " dropped") != NULL;
+        others += strstr(at, " dropped") == NULL;
     }
     ck_assert_int_eq(drops, line != NULL);
     bool has_outage = strstr(steps, "outbox"), times_out = strstr(steps, "exit");
     ck_assert_int_le(others, has_outage + times_out);
+}
+END_TEST
+
+/* Runs the program, and counts a text on its standard error. */
+static int count_written(const char *steps, const char *setting, const char *text)
+{
+    int fds[2], count = 0;
+    ck_assert_int_eq(pipe(fds), 0);
+    run(steps, setting, STDOUT_FILENO, fds[1]);
+    read_output(fds);
+    for (const char *at = output; (at = strstr(at, text)); at++)
+        count++;
+    return count;
+}
+
+START_TEST(remaining_orphans_are_written_once)
+{
+    char setting[200];
+    snprintf(setting, sizeof setting, "EVBUS_OUTBOX_FILE=%s/outboxes-XXXXXX", suite_folder());
+    ck_assert_ptr_nonnull(mkdtemp(strchr(setting, '=') + 1));
+    ck_assert_int_eq(count_written("orphans close", setting, "1 event of ended processes"), 1);
+}
+END_TEST
+
+static const struct {
+    const char *steps, *setting;
+    int warnings;
+} required_redis[] = {
+    {"empty-url close", "EVBUS_HEALTH_REQUIRE_REDIS=yes", 1},
+    {"empty-url close", "EVBUS_HEALTH_REQUIRE_REDIS=no", 0},
+    {"queue close", "EVBUS_HEALTH_REQUIRE_REDIS=yes", 0}, /* local-only */
+    {"close", "EVBUS_HEALTH_REQUIRE_REDIS=yes", 0},       /* an outage */
+};
+
+START_TEST(required_redis_that_is_not_configured_is_written_once)
+{
+    ck_assert_int_eq(count_written(required_redis[_i].steps, required_redis[_i].setting,
+                                   "no Redis is configured"),
+                     required_redis[_i].warnings);
 }
 END_TEST
 
@@ -224,6 +299,9 @@ int main(int argc, char **argv)
     suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, only_unexpected_drops_are_written, 1,
                         sizeof programs / sizeof programs[0]);
+    tcase_add_test(tests, remaining_orphans_are_written_once);
+    tcase_add_loop_test(tests, required_redis_that_is_not_configured_is_written_once, 0,
+                        sizeof required_redis / sizeof *required_redis);
     tcase_add_test(tests, reused_descriptor_is_left_alone);
     tcase_add_loop_test(tests, unwritable_descriptor_neither_blocks_nor_kills, 0, 4);
     tcase_add_test(tests, log_to_a_broken_pipe_does_not_kill);
