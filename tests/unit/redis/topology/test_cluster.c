@@ -124,7 +124,7 @@ static const struct {
     {"-NOPERM no right\r\n", EVBUS_EDENIED, "NOPERM"},
     /* The search goes on at this node. Its name fails without waiting for a name server. */
     {"*1\r\n" RANGE(100, 16383, NODE("$4\r\nh..h\r\n", 7001)), 0, ""},
-    {"*0\r\n", EVBUS_EAWAY, "no master of the cluster has slot 9000"},
+    {"*0\r\n", EVBUS_EAWAY, "no master of the cluster has slot 5"}, /* the lowest of all seats */
     {"+OK\r\n", EVBUS_EPARSE, "protocol error"},
     {"*1\r\n*1\r\n:1\r\n", EVBUS_EPARSE, "protocol error"},
 };
