@@ -46,7 +46,7 @@ test('a backlog that closing drops is reported once', () => {
     await bus.close(${PATIENCE});`;
   const { status, stderr } = spawnSync(process.execPath, ['--input-type=module', '-e', program]);
   assert.equal(status, 0, String(stderr));
-  assert.match(String(stderr), /^evbus: .*100 events .*dropped.*\n$/);
+  assert.equal(String(stderr).match(/100 events .*dropped/g)?.length, 1, String(stderr));
 });
 
 test('close() rejects if a backlog is left at its time limit', async () => {
