@@ -114,7 +114,8 @@ static void end_search(struct evb_cluster *cluster)
         evb_dialer_close(&cluster->nodes[i]->dialer);
 }
 
-/* Calls the waiting seats that have a master, or with `failed` all of them. */
+/* Calls the waiting seats that have a master, or with `failed` all of them. A search that has failed
+ * for other slots still serves a seat whose master it has found. */
 static void notify(struct evb_cluster *cluster, bool failed)
 {
     EVB_LIST_EACH(&cluster->seats, entry) {
@@ -122,9 +123,10 @@ static void notify(struct evb_cluster *cluster, bool failed)
         char why[EVB_FAULT_TEXT];
         if (!seat->waits || (!failed && !seat->host.port))
             continue;
-        int error = failed ? evb_cluster_explain(cluster, seat, why, sizeof why) : 0;
+        bool is_found = seat->host.port && (!failed || cluster->answered);
+        int error = is_found ? 0 : evb_cluster_explain(cluster, seat, why, sizeof why);
         seat->waits = false;
-        seat->found(error, failed ? why : NULL, seat->user);
+        seat->found(error, is_found ? NULL : why, seat->user);
     }
 }
 
