@@ -114,8 +114,8 @@ static void end_search(struct evb_cluster *cluster)
         evb_dialer_close(&cluster->nodes[i]->dialer);
 }
 
-/* Calls the waiting seats that have a master, or with `failed` all of them. A search that has failed
- * for other slots still serves a seat whose master it has found. */
+/* Calls the waiting seats that have a master, or with `failed` all of them. A search that has
+ * failed for other slots still serves a seat whose master it has found. */
 static void notify(struct evb_cluster *cluster, bool failed)
 {
     EVB_LIST_EACH(&cluster->seats, entry) {
