@@ -29,7 +29,7 @@ static atomic_int lines;
 static void on_log(int level, const char *line, void *user)
 {
     (void)level, (void)user;
-    if (!strstr(line, "in the handler of the subscription to order") || atomic_load(&lines))
+    if (!strstr(line, "failure in the handler of ") || atomic_load(&lines))
         return;
     snprintf(first_line, sizeof first_line, "%s", line);
     atomic_store(&lines, 1);
