@@ -3,7 +3,9 @@
 #include "harness/soon.h"
 
 #define FIREFOX  "User-Agent: Mozilla/5.0 (X11; rv:128.0) Gecko/20100101 Firefox/128.0\r\n"
-#define CHROMIUM "User-Agent: Mozilla/5.0 (X11) (KHTML, like Gecko) Chrome/130.0\r\n"
+#define CHROMIUM "User-Agent: AppleWebKit/537.36 (KHTML, like Gecko) Chrome/130.0 Safari/537.36\r\n"
+#define SAFARI   "User-Agent: AppleWebKit/605.1.15 (KHTML, like Gecko) Safari/605.1.15\r\n"
+#define IPHONE   "User-Agent: AppleWebKit/605.1.15 (KHTML, like Gecko) CriOS/130.0 Safari/604.1\r\n"
 #define ACCEPT   "Accept: text/event-stream\r\n"
 #define PRAGMA   "Pragma: no-cache\r\n"
 
@@ -116,7 +118,7 @@ static void await_replays(int patterns, int replays)
 
 /* ---- event streams ---- */
 
-START_TEST(positions_go_to_firefox_and_on_request)
+START_TEST(positions_go_to_firefox_webkit_and_on_request)
 {
     static const struct {
         const char *path, *headers;
@@ -125,6 +127,9 @@ START_TEST(positions_go_to_firefox_and_on_request)
         {"/events", FIREFOX PRAGMA ACCEPT, true},
         {"/events", FIREFOX ACCEPT, false},
         {"/events", FIREFOX PRAGMA, false},
+        {"/events", SAFARI PRAGMA ACCEPT, true},
+        {"/events", IPHONE PRAGMA ACCEPT, true},
+        {"/events", SAFARI ACCEPT, false},
         {"/events", CHROMIUM PRAGMA ACCEPT, false},
         {"/events?positions=no", FIREFOX PRAGMA ACCEPT, false},
         {"/events?positions=yes", "", true},
@@ -142,6 +147,54 @@ START_TEST(positions_go_to_firefox_and_on_request)
         web_free(stream);
     }
     program_expect_err(gateway, "positions is ignored: write yes or no");
+    ends_well();
+}
+END_TEST
+
+static struct web *open_stream(const char *query, const char *id, const char *headers)
+{
+    char path[ID_ROOM + 64];
+    snprintf(path, sizeof path, "/events?%s&lastEventId=%s", query, id);
+    struct web *stream = web_get(port, path, headers);
+    web_read(stream, ": live\n\n");
+    return stream;
+}
+
+/* `id` NULL: the next message is a comment. Frees the stream. */
+static void expect_heartbeat(struct web *stream, const char *id)
+{
+    char position[ID_ROOM + 64];
+    snprintf(position, sizeof position,
+             "id: %s\nevent: position\ndata: {\"type\":\"evbus.position\"}\n\n", id ? id : "");
+    ck_assert_str_eq(web_read(stream, "\n\n"), id ? position : ": alive\n\n");
+    web_free(stream);
+}
+
+/* All streams wait for the same heartbeat, which takes 15 seconds. The last one cannot catch up. */
+START_TEST(heartbeat_repeats_the_last_id_only_on_request)
+{
+    char old[ID_ROOM];
+    start("--set", "redis.ping.interval=10m", NULL);
+    snprintf(old, sizeof old, "%s", current_id());
+    publish("a", 1, 1, 0);
+    const char *latest = current_id();
+    ck_assert_str_ne(old, latest);
+
+    struct web *fresh = open_stream("type=a&positions=yes", "", "");
+    struct web *resumed = open_stream("type=a&positions=yes", latest, "");
+    struct web *plain = open_stream("type=a", "", "");
+    struct web *safari = open_stream("type=a", "", SAFARI PRAGMA ACCEPT);
+    struct web *without_ids = open_stream("type=evbus.gap&positions=yes", "", "");
+    server_stop(server);
+    struct web *behind = open_stream("type=a&positions=yes", old, "");
+
+    expect_heartbeat(fresh, latest);
+    expect_heartbeat(resumed, latest);
+    expect_heartbeat(plain, NULL);
+    expect_heartbeat(safari, NULL);
+    expect_heartbeat(without_ids, NULL);
+    expect_heartbeat(behind, old);
+    server_continue(server);
     ends_well();
 }
 END_TEST
@@ -452,7 +505,8 @@ int main(int argc, char **argv)
     if (skip_without_gateway())
         return 0;
     Suite *suite = suite_create("gateway_resume");
-    add(suite, NULL, positions_go_to_firefox_and_on_request);
+    add(suite, NULL, positions_go_to_firefox_webkit_and_on_request);
+    add(suite, NULL, heartbeat_repeats_the_last_id_only_on_request);
     add(suite, NULL, each_kind_of_client_gets_its_own_form_of_a_position);
     add(suite, NULL, pattern_that_shares_a_channel_is_confirmed);
     add(suite, NULL, repeated_or_withdrawn_request_is_confirmed);

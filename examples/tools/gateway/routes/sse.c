@@ -5,6 +5,7 @@
  * browser that lost its connection sends the last one, and first gets what came after it.
  */
 #include "sse.h"
+#include "../streams/replay.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -81,6 +82,20 @@ static void keep_alive(struct client *client)
         client_send_take(client, message_print(": alive\n\n"));
 }
 
+/* A page cannot see comments, so it needs a message to tell a quiet stream from a dead one. The
+ * shared stream's id would make a client that is catching up skip events. */
+static void repeat_position(struct client *client)
+{
+    const struct interest *interest = client->interests;
+    if (client->count > 0 || !client->has_id || !interest) {
+        keep_alive(client);
+        return;
+    }
+
+    const char *id = interest->replay ? replay_id(interest->replay) : interest->topic->stream.id;
+    client_send_take(client, event_or_position(client->gateway, interest->topic, NULL, id));
+}
+
 static const struct client_kind sse_kind = {
     .index = 1,
     .name = "SSE",
@@ -96,14 +111,31 @@ static const struct client_kind positions_kind = {
     .event = event_or_position,
     .notice = notice_message,
     .joined = on_joined,
+    .keep_alive = repeat_position,
+};
+
+/* For a browser that needs positions, although its page has not asked for them. */
+static const struct client_kind implied_positions_kind = {
+    .index = 2,
+    .name = "SSE",
+    .event = event_or_position,
+    .notice = notice_message,
+    .joined = on_joined,
     .keep_alive = keep_alive,
 };
 
-/* Other browsers say "like Gecko", and a plain fetch() sends no Pragma. */
-static bool is_firefox_event_source(const struct request *request)
+/* Other engines say "like Gecko", and Chromium always claims WebKit's version 537.36. */
+static bool is_gecko_or_webkit(const char *agent)
+{
+    return strstr(agent, "Gecko/") ||
+           (strstr(agent, "AppleWebKit/") && !strstr(agent, "AppleWebKit/537.36"));
+}
+
+/* The EventSource of these engines does. A plain fetch() sends no Pragma. */
+static bool forgets_ids_without_data(const struct request *request)
 {
     const char *agent = head_header(request->head, "user-agent");
-    return agent && strstr(agent, "Gecko/") && head_lists(request->head, "pragma", "no-cache") &&
+    return agent && is_gecko_or_webkit(agent) && head_lists(request->head, "pragma", "no-cache") &&
            sse_is_accepted(request);
 }
 
@@ -122,7 +154,7 @@ static const struct client_kind *kind_for(const struct request *request)
               stderr);
         has_warned = true;
     }
-    return is_firefox_event_source(request) ? &positions_kind : &sse_kind;
+    return forgets_ids_without_data(request) ? &implied_positions_kind : &sse_kind;
 }
 
 /* Where the client was, from the header or, for a first connection, from the URL. "": nowhere. */

@@ -11,7 +11,7 @@
 enum { CLIENT_KINDS = 3 };
 
 struct client_kind {
-    int index; /* below CLIENT_KINDS */
+    int index; /* below CLIENT_KINDS; kinds with the same `event` share it */
     const char *name;
     /* `id`: where a stream is after the event; NULL: it has not moved. Only a kind that is given ids
      * is asked for one without an event. */

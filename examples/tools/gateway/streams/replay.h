@@ -11,6 +11,8 @@ bool replays_init(struct hub *hub); /* false: no memory */
  * others of its client. */
 int replay_start(struct interest *interest, const char *id);
 void replay_free(struct replay *replay);
+/* The last id that the client was sent, or else the one with which it resumed. */
+const char *replay_id(const struct replay *replay);
 void replays_start_next(struct client *client); /* after replay_free(), if the client stays */
 /* Queues a message if the client has none, and frees the replay if it has caught up. */
 void replay_read(struct replay *replay);
