@@ -65,6 +65,14 @@ dashboard_loads() { # the page, and the files that it names, as a browser resolv
     done
 }
 
+one_connection_serves() { # one_connection_serves REQUESTS
+    local connections
+    connections=$("${curl[@]}" -w '\nconnects %{num_connects} status %{http_code}\n' "$example_url/health/live?[1-$1]" |
+        grep '^connects' | sort | uniq -c | tr -s ' \n' ' ')
+    echo "$connections"
+    [ "$connections" = " $(($1 - 1)) connects 0 status 200 1 connects 1 status 200 " ]
+}
+
 refuses_without_tokens() {
     local url=https://bus.example.com:$example_tokenless/bus/stats
     responds 403 --tokens "$url" && responds 403 --tokens "$url" -H 'Host: localhost'
@@ -127,6 +135,7 @@ for name in example bare; do
 done
 check 'example: the dashboard may publish' publishes "$example_url" a 1 -H "Origin: ${example_url%/bus}"
 check 'example: HTTP/2' responds 200 'HTTP/2 200' "$example_url/health/live" -i
+check 'example: an HTTP/2 connection outlasts 1000 requests' one_connection_serves 1010
 check 'example: /bus redirects to /bus/' responds 301 /bus/ "$example_url" -I
 check 'example: WebSocket' receives ws 'HTTP/1.1 101' "$example_url" general_updates -v --http1.1 \
     "$example_url/ws/tasks?access_token=$token" -H "Origin: ${example_url%/bus}" -H 'Connection: Upgrade' \
