@@ -6,6 +6,7 @@
 #define PUBLISH "/api/events/publish"
 #define EVENT   "{\"type\":\"a\"}"
 #define PONG    "\x8a\x80\0\0\0\0"
+#define CLOSE   "\x88\x80\0\0\0\0"
 
 enum { EVENTS = 10 };
 
@@ -64,6 +65,27 @@ START_TEST(lagging_websocket_gets_its_last_events)
     ck_assert_ptr_null(web_hear(web));
     ck_assert_mem_eq(web->message, "\x03\xe9", 2);
 
+    ck_assert_int_eq(program_end(gateway), 0);
+    web_free(web);
+}
+END_TEST
+
+/* The client's kernel has all output. It keeps its socket open, and sends heartbeats even after its
+ * Close frame, so nothing else can end the wait. */
+START_TEST(gateway_waits_for_the_close_frame)
+{
+    start("--drain=600", NULL);
+    struct web *web = web_socket(port, "/ws", "");
+    stop_until_port_is_free(web);
+    for (int i = 0; i < 20; i++, nap_us(10000))
+        ck_assert(send_heartbeat(web));
+    web_say(web, "{\"type\":\"ping\"}");
+    web_expect(web, "{\"type\":\"closing\"...");
+    ck_assert_ptr_null(web_hear(web));
+
+    ck_assert_int_gt(send(web->fd, CLOSE, sizeof CLOSE - 1, MSG_NOSIGNAL), 0);
+    for (struct wait wait = wait_for(30000); send_heartbeat(web); nap_us(10000))
+        ck_assert(wait_more(&wait));
     ck_assert_int_eq(program_end(gateway), 0);
     web_free(web);
 }
@@ -129,6 +151,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("gateway_stopping");
     suite_use_fixture(set_up, tear_down);
     suite_add(suite, NULL, lagging_websocket_gets_its_last_events, 60);
+    suite_add(suite, NULL, gateway_waits_for_the_close_frame, 60);
     suite_add_loop(suite, NULL, drain_or_second_signal_ends_the_wait, 60, 2);
     suite_add_realtime(suite, NULL, stalled_websocket_does_not_use_up_the_drain, 60);
     suite_add(suite, NULL, responses_close_their_connection, 60);

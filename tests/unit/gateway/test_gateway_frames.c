@@ -104,6 +104,21 @@ START_TEST(valid_frames_are_read_however_they_are_split)
 }
 END_TEST
 
+/* The gateway closes in the middle of a message, whose payload looks like a Close frame. */
+START_TEST(closing_reads_on_until_a_close_frame_or_a_fault)
+{
+    feed(BYTES("\x82\x86" MASK), 1);
+    frames_close(&frames, "");
+    feed(BYTES("\x88\x80" MASK "\x89\x80" MASK), 1);
+    ck_assert(frames.awaits_close);
+
+    feed(_i ? "\x83\x80" MASK : "\x88\x80" MASK, 6, 1);
+    ck_assert(!frames.awaits_close);
+    ck_assert(holds(messages, BYTES("")));
+    ck_assert_int_eq(close_code(), 1001);
+}
+END_TEST
+
 START_TEST(invalid_frames_close_with_their_code)
 {
     static const struct {
@@ -257,6 +272,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("gateway_frames");
     suite_use_fixture(set_up, tear_down);
     suite_add(suite, NULL, valid_frames_are_read_however_they_are_split, 30);
+    suite_add_loop(suite, NULL, closing_reads_on_until_a_close_frame_or_a_fault, 30, 2);
     suite_add(suite, NULL, invalid_frames_close_with_their_code, 30);
     suite_add(suite, NULL, utf8_is_checked_across_fragments, 30);
     suite_add(suite, NULL, only_valid_close_codes_are_echoed, 30);

@@ -9,7 +9,8 @@ struct frames {
     void (*on_message)(struct client *client, const char *text, size_t length);
     struct reader *reader; /* owned; NULL between messages */
     size_t reply_bytes;    /* of pongs, since the owner reset it */
-    bool has_sent_close;   /* then nothing more is read or written */
+    bool has_sent_close;   /* then nothing more is written, and no message is passed on */
+    bool awaits_close;     /* from frames_close() until the client's Close frame, or a fault */
 };
 
 void frames_accept(struct frames *frames, const struct head *head); /* the handshake */
