@@ -210,6 +210,8 @@ static int check_leader(const struct evb_sub_options *options)
 
 static int check_resumable(const struct evb_sub_options *options)
 {
+    if (!options->resumable && options->expired >= 0)
+        return refuse("expired: needs resumable=yes");
     if (options->resumable &&
         (options->group || options->durable || options->leader || options->limit ||
          options->ack >= 0 || options->scope != EVB_SCOPE_BOTH ||
@@ -265,6 +267,7 @@ static int parse(struct evb_sub_options *options, const struct evbus *bus, enum 
         {SUBS, {"limit", EVB_VALUE_INT, NULL, 1, INT64_MAX, &options->limit}},
         {SUBS, {"from", EVB_VALUE_TEXT, NULL, 1, FROM_MOST, &options->from}},
         {PULLED, {"resumable", EVB_VALUE_BOOL, NULL, 0, 0, &options->resumable}},
+        {PULLED, {"expired", EVB_VALUE_CHOICE, "warn|quiet", 0, 0, &options->expired}},
         {SUBS, {"durable", EVB_VALUE_TEXT, NULL, 1, 200, &options->durable}},
         {SUBS, {"claim", EVB_VALUE_TEXT, NULL, 1, 200, &options->claim}},
         {SUBS, {"group", EVB_VALUE_TEXT, NULL, 1, 64, &options->group}},
@@ -285,6 +288,7 @@ static int parse(struct evb_sub_options *options, const struct evbus *bus, enum 
                                         .size = -1,
                                         .bytes = -1,
                                         .full = -1,
+                                        .expired = -1,
                                         .retries = -1,
                                         .ack = -1,
                                         .concurrency = -1,

@@ -15,6 +15,7 @@ enum evb_door { /* who asks: bits */
 enum { EVB_ACK_NEXT, EVB_ACK_CALL, EVB_ACK_EXPLICIT };
 enum { EVB_AWAY_NONE, EVB_AWAY_LAST };
 enum { EVB_DISCARD_WARN, EVB_DISCARD_QUIET };
+enum { EVB_EXPIRED_WARN, EVB_EXPIRED_QUIET };
 enum { EVB_POLL_AWAY, EVB_POLL_ALWAYS };
 enum { EVB_SCOPE_BOTH, EVB_SCOPE_LOCAL, EVB_SCOPE_REDIS, EVB_SCOPES };
 enum { EVB_GROUP_SIZE = 64 }; /* the first window of a member */
@@ -24,6 +25,7 @@ struct evb_sub_options {
     int64_t deliver; /* EVB_DELIVER_* */
     int64_t full;    /* EVB_FULL_*, one that this bus can keep to */
     int64_t discard; /* EVB_DISCARD_* */
+    int64_t expired; /* EVB_EXPIRED_*, or -1 */
     int64_t echo, size, bytes, resumable;
     int64_t limit;              /* 0: none */
     int64_t retries;            /* INT64_MAX: forever; -1: not given, and no group */

@@ -115,7 +115,6 @@ void evb_bookmark_lack_history(struct evb_bookmark *bookmark)
 static void merge_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap)
 {
     struct evb_gap *all = &bookmark->gap;
-    evb_recover_count_gap(bookmark->sub->keeper, gap);
     if (all->cause == EVB_LOSS_NONE) {
         *all = *gap;
         snprintf(bookmark->reason, sizeof bookmark->reason, "%s", gap->reason);
@@ -127,10 +126,16 @@ static void merge_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap)
     all->count = gap->count < 0 || all->count < 0 ? -1 : all->count + gap->count;
 }
 
-void evb_bookmark_add_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap)
+void evb_bookmark_add_quiet_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap)
 {
     merge_gap(bookmark, gap);
     evb_bookmark_flush(bookmark);
+}
+
+void evb_bookmark_add_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap)
+{
+    evb_recover_count_gap(bookmark->sub->keeper, gap);
+    evb_bookmark_add_quiet_gap(bookmark, gap);
 }
 
 /* Consumes `json`. Like a remote event, the report is refused, not dropped, by a full queue. */
@@ -174,10 +179,16 @@ bool evb_bookmark_flush(struct evb_bookmark *bookmark)
                                   "events from before its time may be missing";
     if (!evb_bookmark_is_started(bookmark))
         return false;
-    if (bookmark->foreign)
-        merge_gap(bookmark,
-                  &(struct evb_gap){EVB_LOSS_ROLLED_BACK, foreign, (int64_t)bookmark->at[0].ms,
-                                    evb_clock_us() / 1000, -1, bookmark->sub->entry->pattern});
+    if (bookmark->foreign) {
+        struct evb_gap gap = {.cause = EVB_LOSS_ROLLED_BACK,
+                              .reason = foreign,
+                              .from_ms = (int64_t)bookmark->at[0].ms,
+                              .to_ms = evb_clock_us() / 1000,
+                              .count = -1,
+                              .pattern = bookmark->sub->entry->pattern};
+        evb_recover_count_gap(bookmark->sub->keeper, &gap);
+        merge_gap(bookmark, &gap);
+    }
     bookmark->foreign = false;
     if (bookmark->gap.cause != EVB_LOSS_NONE && !report_gap(bookmark))
         return false;

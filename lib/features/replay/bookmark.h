@@ -26,7 +26,9 @@ bool evb_bookmark_is_started(const struct evb_bookmark *bookmark);
 int evb_bookmark_wait(const struct evb_bookmark *bookmark, int timeout_ms);
 /* Redis keeps no history: evbus.position has no position until a stored event arrives. */
 void evb_bookmark_lack_history(struct evb_bookmark *bookmark);
-/* Counts, logs and reports the gap. Gaps that wait for room in the queue are merged. */
+/* Reports the gap in the queue. Gaps that wait for room there are merged. */
+void evb_bookmark_add_quiet_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap);
+/* The same, but the bus also counts and logs it. */
 void evb_bookmark_add_gap(struct evb_bookmark *bookmark, const struct evb_gap *gap);
 /* Queues the unreported gap and position. False: the bookmark is not started, or there is no room
  * or memory. */

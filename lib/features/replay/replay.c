@@ -806,6 +806,8 @@ static int attach_resumable(evbus_sub *sub, const struct evb_sub_options *option
     EVB_REPLAY_EACH(sub, replay) {
         replay->bookmark = bookmark;
         replay->from = from[replay - evb_replay_of(sub)];
+        replay->may_expire =
+            options->expired == EVB_EXPIRED_QUIET && replay->from.kind == EVB_MOMENT_POSITION;
     }
     sub->extra->missed = on_missed;
     use_positions(bus, sub);

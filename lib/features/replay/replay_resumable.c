@@ -88,6 +88,7 @@ void evb_resumable_join(struct evb_replay *replay)
     const struct evb_cursor *cursor = &replay->progress.cursor;
     struct evb_step steps[EVB_STEPS];
     replay->starts_live = false;
+    replay->may_expire = false;
     if (cursor->known && cursor->exact)
         move_bookmark(replay, evb_cursor_steps(cursor, steps) ? steps[0].at : cursor->at,
                       cursor->epoch);

@@ -74,6 +74,16 @@ void evb_replay_report_gap(struct evb_replay *replay, struct evb_gap gap)
         evb_recover_gap(replay->sub->keeper, &gap);
 }
 
+/* Retention has removed the start position, or events from before the subscription. The latter can
+ * recur, because reading continues at the oldest entry, which is the next to be trimmed. */
+static bool has_expired(struct evb_replay *replay, const struct evb_gap *gap)
+{
+    int64_t created_ms =
+        evb_server_clock_time_ms(&evb_replay_recovery(replay)->clock, replay->sub->created_ms);
+    return gap->cause == EVB_LOSS_TRIMMED &&
+           (evb_position_is_none(evb_position_load(&replay->read)) || gap->to_ms < created_ms);
+}
+
 /* A resumable subscription gets its gap before any later position. One that is newer than the
  * connection starts from a position that another subscription has reached. */
 void evb_replay_report_lost(struct evb_replay *replay, const struct evb_lost *lost)
@@ -83,6 +93,8 @@ void evb_replay_report_lost(struct evb_replay *replay, const struct evb_lost *lo
     if (lost->loss == EVB_LOSS_ROLLED_BACK && !replay->sub->extra->missed &&
         replay->sub->created_ms < replay->part->receipts.connected_ms)
         evb_rollback_report(replay->part, &gap, lost);
+    else if (replay->may_expire && has_expired(replay, &gap))
+        evb_bookmark_add_quiet_gap(replay->bookmark, &gap);
     else
         evb_replay_report_gap(replay, gap);
 }

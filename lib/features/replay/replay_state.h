@@ -28,6 +28,7 @@ struct evb_replay {
     bool lags;                              /* the lag was reported with evb_sub_lag() */
     bool awaits_time;   /* from=AGE: waits for the barrier that gives the server's time */
     bool starts_live;   /* resumable from now without a readable history; not a gap */
+    bool may_expire;    /* expired=quiet, until the subscription has first caught up */
     bool discarded;     /* first replay only: the closing bus has discarded an event */
     bool polls;         /* the channel is refused at maxmemory, so the history is polled */
     bool blind;         /* no history to resume from: live events are delivered untracked */

@@ -328,6 +328,31 @@ START_TEST(absent_history_is_a_gap)
 }
 END_TEST
 
+/* The client returns to a history that is trimmed, trimmed until it is empty, or deleted. */
+START_TEST(only_an_expired_position_is_no_loss_of_the_gateway)
+{
+    static const char *const commands[] = {"XTRIM evbus:history:{0} MAXLEN 1",
+                                           "XTRIM evbus:history:{0} MAXLEN 0",
+                                           "DEL evbus:history:{0}"};
+    bool is_loss = _i == 2;
+    start(NULL);
+    publish("a", 1, 1, 0);
+    const char *id = current_id();
+    publish("a", 2, 4, 0);
+    ck_assert_int_gt(server_command(server, commands[_i]), 0);
+
+    struct web *socket = follow("a", id);
+    expect(socket, "gap", is_loss ? "\"evicted\"" : "\"trimmed\"");
+    answers(ask(NULL, "/metrics", NULL), "200",
+            numbered("\nevbus_gateway_positions_expired_total ", !is_loss, "\n"));
+    answers(ask(NULL, "/stats", NULL), "200", numbered("\"gaps\":", is_loss, ","));
+    ck_assert_int_eq(strstr(ask(NULL, "/health", NULL), "\"gap\"") != NULL, is_loss);
+    web_free(socket);
+    ends_well();
+    ck_assert_msg((strstr(gateway->err, "may be missing") != NULL) == is_loss, "%s", gateway->err);
+}
+END_TEST
+
 START_TEST(slow_socket_is_disconnected_and_loses_nothing)
 {
     enum { EVENTS = 40 };
@@ -513,6 +538,8 @@ int main(int argc, char **argv)
     add(suite, NULL, second_request_replaces_the_subscription_unless_it_is_invalid);
     add(suite, NULL, socket_resumes_on_another_gateway);
     add(suite, NULL, absent_history_is_a_gap);
+    tcase_add_loop_test(add(suite, NULL, only_an_expired_position_is_no_loss_of_the_gateway),
+                        only_an_expired_position_is_no_loss_of_the_gateway, 1, 3);
     add(suite, NULL, slow_socket_is_disconnected_and_loses_nothing);
     add(suite, NULL, eight_subscriptions_catch_up_at_a_time);
     add(suite, NULL, refused_subscriptions_yield_their_turns);

@@ -101,6 +101,48 @@ START_TEST(gap_keeps_its_order_in_a_full_queue)
 }
 END_TEST
 
+static void skip_to_gap(void)
+{
+    bool is_gap = false;
+    for (evbus_event *event; !is_gap; evbus_event_unref(event)) {
+        ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &event, NULL), 1);
+        is_gap = strcmp(evbus_event_type(event), "evbus.missed") == 0;
+    }
+}
+
+static void publish_many(void)
+{
+    for (int i = 0; i < 500; i++)
+        bus_publish(bus, "t", "0");
+    ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
+}
+
+/* The queue has room for one event, so trimming overtakes the subscription at each step. */
+START_TEST(quiet_expiry_covers_only_events_from_before_the_subscription)
+{
+    char options[700];
+    subscribe("now");
+    expect_next("evbus.position");
+    evbus_unsubscribe(sub);
+    publish_many();
+    publish_many();
+    ck_assert_int_eq(server_command(server, "XTRIM evbus:history:{0} MAXLEN 999"), 1);
+
+    snprintf(options, sizeof options, "resumable=yes expired=quiet from=%s", data);
+    sub = evbus_queue_subscribe(queue, "t", options, 0);
+    skip_to_gap();
+    expect_next("t");
+    ck_assert_int_eq(server_command(server, "XTRIM evbus:history:{0} MAXLEN 600"), 399);
+    skip_to_gap();
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+
+    publish_many();
+    ck_assert_int_gt(server_command(server, "XTRIM evbus:history:{0} MAXLEN 1"), 0);
+    skip_to_gap();
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 1);
+}
+END_TEST
+
 static atomic_int entered, released;
 
 /* Publishes an event of type `user`, if there is one, when the test lets it continue. */
@@ -294,6 +336,8 @@ START_TEST(bad_options_are_refused)
         ck_assert_ptr_null(evbus_queue_subscribe(queue, "t", data, 0));
         ck_assert_int_eq(evbus_last_code(), EVBUS_EINVAL);
     }
+    ck_assert_ptr_null(evbus_queue_subscribe(queue, "t", "from=all expired=quiet", 0));
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "needs resumable=yes"));
 }
 END_TEST
 
@@ -305,6 +349,7 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tcase, set_up, tear_down);
     tcase_add_test(tcase, position_comes_first_and_follows_other_types);
     tcase_add_test(tcase, gap_keeps_its_order_in_a_full_queue);
+    tcase_add_test(tcase, quiet_expiry_covers_only_events_from_before_the_subscription);
     tcase_add_test(tcase, sub_wait_waits_for_the_start_position);
     tcase_add_test(tcase, own_event_follows_the_start_after_a_script_flush);
     tcase_add_loop_test(tcase, started_subscription_sleeps_until_it_ends, 0, 2);
