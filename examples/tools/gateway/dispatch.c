@@ -37,6 +37,14 @@ static void refuse_method(struct request *request, const struct route *route)
     request_refuse(request, 405, "%s takes %s only", route->path, is_get ? "GET" : "POST");
 }
 
+static void refuse_access(struct request *request, int status)
+{
+    const struct pass *pass = &request->pass;
+    refusal_log(&request->gateway->settings, pass->refusal, head_header(request->head, "origin"),
+                pass->is_routine);
+    request_refuse(request, status, "%s", pass->refusal);
+}
+
 /* A preflight has no token. From an allowed origin it succeeds for any path, so that the page can
  * read the error of the request that follows. */
 static void admit(struct request *request, const char *path)
@@ -62,7 +70,7 @@ static void admit(struct request *request, const char *path)
     else if (method != route->method && !is_preflight)
         refuse_method(request, route);
     else if (status != 0)
-        request_refuse(request, status, "%s", request->pass.refusal);
+        refuse_access(request, status);
     else if (request->gateway->ending && route->scope != SCOPE_NONE)
         request_refuse(request, 503, "the gateway is being stopped: try again");
     else
@@ -83,7 +91,7 @@ static void admit_websocket(struct request *request, const char *path)
     if (request->head->method != METHOD_GET || !websocket_is_path(path))
         request_refuse(request, 404, "WebSocket is at /ws and /ws/tasks");
     else if (status != 0)
-        request_refuse(request, status, "%s", request->pass.refusal);
+        refuse_access(request, status);
     else if (request->gateway->ending)
         request_refuse(request, 503, "the gateway is being stopped: try again");
     else if (needs_other_subprotocol(request->head))

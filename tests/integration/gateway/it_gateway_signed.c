@@ -145,7 +145,9 @@ START_TEST(user_receives_only_own_types_and_tasks)
         open_subscribed(issue("\"types\":[\"user.7\",\"general_updates\"]", 1, JWT_KEY));
     exchange(web, "{\"type\":\"subscribe\",\"task_id\":\"70\"}", "\"subscribed\"");
     exchange(web, "{\"type\":\"subscribe\",\"task_id\":7}", "does not cover the task 7");
+    answers(web->message, "{\"type\":\"error\"", ",\"task_id\":\"7\"}");
     exchange(web, "{\"type\":\"subscribe\",\"pattern\":\"70\"}", "does not cover");
+    answers(web->message, "{\"type\":\"error\"", ",\"pattern\":\"70\"}");
     exchange(web, "{\"type\":\"subscribe\",\"pattern\":\"task_updates\"}", "does not cover");
     answers(ask(own_token(), "/events?type=user.*", NULL), "403", "does not cover");
     answers(ask(own_token(), "/api/events/history?type=user.8", NULL), "403", "does not cover");
@@ -161,6 +163,54 @@ START_TEST(user_receives_only_own_types_and_tasks)
     web_free(web);
     ends_well();
     ck_assert(!strstr(gateway->err, "eyJ") && !strstr(gateway->err, JWT_KEY));
+}
+END_TEST
+
+static void expect_logged(const char *text, int times)
+{
+    int count = 0;
+    for (const char *at = gateway->err; (at = strstr(at, text)) != NULL; at++)
+        count++;
+    ck_assert_msg(count == times, "%d times %s: %.2000s", count, text, gateway->err);
+}
+
+static void expect_refused_origin(const char *origin)
+{
+    char headers[128];
+    snprintf(headers, sizeof headers, "Connection: close\r\nOrigin: %s\r\n", origin);
+    answers(response_take(web_get(port, "/events", headers)), "403", "--origin");
+}
+
+/* The second run is at level debug. */
+START_TEST(each_reason_for_a_refusal_is_logged_once)
+{
+    char path[512];
+    start("--tokens", usual_tokens(), "--set", _i ? "log.level=debug" : "log.level=info", NULL);
+    struct web *web = open_subscribed(own_token());
+    snprintf(path, sizeof path, "/events?type=user.8?access_token=%.200s", own_token());
+    for (int i = 0; i < 3; i++) {
+        answers(ask(issue(OWN_TYPE, 1, JWT_OTHER_KEY), "/events", NULL), "401", "signature");
+        answers(ask(issue(OWN_TYPE, -1, JWT_KEY), "/events", NULL), "401", "expired");
+        answers(ask(NULL, "/events", NULL), "401", "is needed");
+        answers(ask(own_token(), "/stats", NULL), "403", "static token");
+        answers(ask(own_token(), path, NULL), "403", "");
+        expect_refused_origin(i ? "https://other.example" : "https://caf\xc3\xa9.example");
+        renew(web, issue(OWN_TYPE, -1, JWT_KEY), "expired");
+        renew(web, "unknown-secret", "not known");
+    }
+    web_free(web);
+    ends_well();
+
+    expect_logged("refused a request: the token's signature matches no key", 1);
+    expect_logged("a signed token cannot use this route", 1);
+    expect_logged("does not cover the type or pattern of the event stream", 1);
+    expect_logged("with the origin https://caf??.example: pages of another origin", 1);
+    expect_logged("the token is not known", 1);
+    expect_logged("the token has expired", _i);
+    expect_logged("a token is needed", _i);
+    expect_logged("refused a request", _i ? 7 : 5);
+    expect_logged("eyJ", 0);
+    expect_logged("unknown-secret", 0);
 }
 END_TEST
 
@@ -389,6 +439,8 @@ int main(int argc, char **argv)
 
     Suite *suite = suite_create("gateway_signed");
     add(suite, NULL, user_receives_only_own_types_and_tasks);
+    tcase_add_loop_test(add(suite, NULL, each_reason_for_a_refusal_is_logged_once),
+                        each_reason_for_a_refusal_is_logged_once, 1, 2);
     add(suite, NULL, long_header_yields_only_to_a_token_in_the_url);
     add(suite, NULL, only_a_renewed_client_outlives_its_token);
     add(suite, NULL, quiet_client_is_closed_after_expiry);

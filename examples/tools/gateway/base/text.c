@@ -1,5 +1,6 @@
 /* text.c - doubles its room when it is full. */
 #include "text.h"
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -29,4 +30,12 @@ void text_fini(struct text *text)
 {
     free(text->bytes);
     *text = (struct text){0};
+}
+
+void text_copy_printable(char *to, size_t room, const char *from)
+{
+    snprintf(to, room, "%s", from);
+    for (char *at = to; *at; at++)
+        if (*at < ' ' || *at > '~')
+            *at = '?';
 }

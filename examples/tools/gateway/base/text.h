@@ -12,4 +12,7 @@ struct text {
 bool text_add(struct text *text, const char *bytes, size_t length); /* false: no memory */
 void text_fini(struct text *text);                                  /* leaves it empty */
 
+/* For the log: copies as much as fits, with "?" for each byte that is not printable ASCII. */
+void text_copy_printable(char *to, size_t room, const char *from);
+
 #endif

@@ -353,3 +353,9 @@ void settings_fini(struct settings *settings)
     evbus_config_free(settings->config);
     settings->config = NULL;
 }
+
+bool settings_log_debug(const struct settings *settings)
+{
+    const char *level = evbus_config_get(settings->config, "log.level");
+    return !settings->quiet && level && strcasecmp(level, "debug") == 0;
+}

@@ -28,5 +28,6 @@ int settings_parse(struct settings *settings, int argc, char **argv);
 void settings_fini(struct settings *settings);
 bool settings_is_loopback(const char *address);           /* numeric; false for any name */
 bool settings_are_local(const struct settings *settings); /* listens on this machine only */
+bool settings_log_debug(const struct settings *settings); /* log.level=debug, without --quiet */
 
 #endif

@@ -17,6 +17,9 @@
 enum { NBF_LEEWAY_MS = 60000 };
 static const double exp_max = 1e11; /* the year 5138 in seconds, or 1973 in milliseconds */
 
+const char signed_token_expired[] =
+    "the token has expired: get a new one, or check \"exp\" and the servers' clocks";
+
 struct part {
     unsigned char bytes[SIGNED_TOKEN_MAX];
     size_t length;
@@ -97,6 +100,13 @@ static const struct access *find_key(const char *text, const struct signing_key 
     return NULL;
 }
 
+/* NULL if it is absent or null, which is how Go writes an empty slice. */
+static const json_t *optional_claim(const json_t *claims, const char *name)
+{
+    const json_t *claim = json_object_get(claims, name);
+    return json_is_null(claim) ? NULL : claim;
+}
+
 static double milliseconds_of(const json_t *seconds)
 {
     return json_number_value(seconds) * 1000;
@@ -104,13 +114,13 @@ static double milliseconds_of(const json_t *seconds)
 
 static const char *check_times(const json_t *claims, int64_t time_ms)
 {
-    const json_t *end = json_object_get(claims, "exp"), *start = json_object_get(claims, "nbf");
+    const json_t *end = json_object_get(claims, "exp"), *start = optional_claim(claims, "nbf");
     if (!json_is_number(end))
         return "the token needs \"exp\": its expiry as a number of seconds since 1970";
     if (json_number_value(end) > exp_max)
         return "the token's \"exp\" is too large: give seconds since 1970, not milliseconds";
     if (milliseconds_of(end) < (double)(time_ms + 1))
-        return "the token has expired: get a new one, or check \"exp\" and the servers' clocks";
+        return signed_token_expired;
 
     if (start && !json_is_number(start))
         return "the token's \"nbf\" must be a number of seconds since 1970";
@@ -137,7 +147,9 @@ static const char *check_types(const json_t *types, const struct access *key)
     for (size_t i = 0; i < json_array_size(types); i++) {
         const char *type = json_string_value(json_array_get(types, i));
         if (!type || !pattern_can_be_granted(type))
-            return "the token's \"types\" must be types or patterns, such as user.7 or user.7.>";
+            return "the token's \"types\" must be types or patterns, such as user.7 or user.7.>: "
+                   "an "
+                   "id may contain only A-Z a-z 0-9 _ - : /, so encode other characters";
         if (!access_covers(key, type))
             return "the token's \"types\" exceed those of its key in the file given with --tokens";
     }
@@ -167,13 +179,14 @@ static const char *check_claims(const json_t *claims, const struct access *key, 
         return "the token's claims must be a JSON object without repeated names, NUL characters or "
                "integers beyond 63 bits";
 
-    const json_t *types = json_object_get(claims, "types");
-    const json_t *tasks = json_object_get(claims, "tasks");
+    const json_t *types = optional_claim(claims, "types");
+    const json_t *tasks = optional_claim(claims, "tasks");
     const char *why = check_times(claims, time_ms);
     if (!why)
         why = check_audience(json_object_get(claims, "aud"));
     if (!why && !types && !tasks)
-        why = "the token needs \"types\" or \"tasks\", such as \"types\":[\"user.7\"]";
+        why = "the token needs \"types\" or \"tasks\": \"types\" must be an array, such as "
+              "[\"user.7\"]";
     if (!why)
         why = check_types(types, key);
     return why ? why : check_tasks(tasks, key);

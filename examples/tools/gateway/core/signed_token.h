@@ -14,6 +14,8 @@ struct signing_key {
     const struct access *access; /* its token is the key; signed tokens get at most the rest */
 };
 
+extern const char signed_token_expired[]; /* one of the messages of signed_token_check() */
+
 bool signed_token_has_three_parts(const char *text);
 /* Sets `access` and returns NULL, or leaves it and returns why `text` is refused at this Unix time.
  * The message is a constant, so it cannot quote a secret. */

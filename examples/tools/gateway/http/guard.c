@@ -8,12 +8,16 @@
  * A reverse proxy that sends such a name cannot be told from a local program.
  */
 #include "guard.h"
+#include "../core/signed_token.h"
 #include "../streams/client.h"
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
 enum { AUTHORIZATION_MAX = 2047 };
+
+static const char token_is_missing[] =
+    "a token is needed: send \"Authorization: Bearer TOKEN\", or add access_token=TOKEN to the URL";
 
 static const char *or_empty(const char *text)
 {
@@ -111,8 +115,7 @@ static const char *authenticate(const struct tokens *tokens, const struct head *
     if (!token)
         return "the Authorization header is repeated: send it once";
     if (!token[0])
-        return "a token is needed: send \"Authorization: Bearer TOKEN\", or add access_token=TOKEN "
-               "to the URL";
+        return token_is_missing;
     return tokens_check(tokens, token, access);
 }
 
@@ -147,6 +150,7 @@ int guard_check(const struct gateway *gateway, const struct head *head, enum sco
     const char *why = authenticate(gateway->tokens, head, &pass->access);
     if (why) {
         snprintf(pass->refusal, sizeof pass->refusal, "%s", why);
+        pass->is_routine = why == token_is_missing || why == signed_token_expired;
         return 401;
     }
     if (pass->access.scopes & scope)
@@ -208,7 +212,9 @@ const char *guard_replace_token(struct client *client, const char *token)
         why = "the new token must be signed too";
     if (!why && !may_go_on(client, &access))
         why = "the new token does not cover all subscriptions: unsubscribe first, or connect again";
-    if (!why)
+    if (why)
+        refusal_log(&client->gateway->settings, why, NULL, why == signed_token_expired);
+    else
         access_set(&client->access, &access);
     access_fini(&access);
     return why;

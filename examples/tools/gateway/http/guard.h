@@ -6,13 +6,15 @@
 #define GATEWAY_GUARD_H
 #include "../core/gateway.h"
 #include "../streams/hub.h"
+#include "refusal_log.h"
 
-enum { ORIGIN_ROOM = 256, REFUSAL_ROOM = 512 };
+enum { ORIGIN_ROOM = 256 };
 
 struct pass {
-    struct access access;     /* owned */
-    char origin[ORIGIN_ROOM]; /* of another page that may read the answer; "": none */
-    char refusal[REFUSAL_ROOM];
+    struct access access;       /* owned */
+    char origin[ORIGIN_ROOM];   /* of another page that may read the answer; "": none */
+    char refusal[REFUSAL_ROOM]; /* it quotes nothing of the request */
+    bool is_routine;            /* the refusal: the token is missing or has expired */
 };
 
 /* 0, or the HTTP status of a refusal. Fills in pass->origin in either case. */

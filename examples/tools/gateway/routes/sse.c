@@ -206,6 +206,9 @@ void sse_serve(struct request *request)
     if (!request_parameter(request, "type", pattern, sizeof pattern))
         strcpy(pattern, ">");
     if (guard_pattern(&request->pass.access, pattern, why, sizeof why)) {
+        refusal_log(&request->gateway->settings, /* `why` quotes the URL */
+                    "the token does not cover the type or pattern of the event stream",
+                    head_header(request->head, "origin"), false);
         request_refuse(request, 403, "%s", why);
     } else if (!read_place(request, place, sizeof place)) {
         request_refuse(request, 400,

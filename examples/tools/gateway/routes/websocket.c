@@ -220,18 +220,19 @@ static void on_subscribe(struct client *client, const json_t *message)
     if (!subject_of(client, message, &kind, name, sizeof name))
         return;
     if (guard_subscription(&client->access, kind, name, why, sizeof why)) {
-        send_error(client, why);
+        send_refusal(client, kind, name, why);
     } else if (client->interest_count >= most &&
                !hub_find(client->gateway->hub, client, kind, name)) {
         snprintf(why, sizeof why,
                  "there are %d subscriptions, and --subscriptions allows no more: "
                  "unsubscribe from some, or use a pattern",
                  most);
-        send_error(client, why);
+        send_refusal(client, kind, name, why);
     } else if (last_id) {
         subscribe_with_ids(client, kind, name, last_id);
     } else if (!hub_join(client->gateway->hub, client, kind, name, NULL)) {
-        send_error(client, redact_error(&client->access, evbus_last_code(), evbus_last_error()));
+        send_refusal(client, kind, name,
+                     redact_error(&client->access, evbus_last_code(), evbus_last_error()));
     }
 }
 

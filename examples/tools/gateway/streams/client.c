@@ -5,12 +5,12 @@
  * all, so a queue may exceed its limits for a short time while its client keeps reading.
  */
 #include "client.h"
+#include "../base/text.h"
 #include "../core/redact.h"
 #include "replay.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 
 enum {
     KEEP_ALIVE_S = 15,
@@ -26,22 +26,12 @@ static struct list backlogs;
 static struct list turns[KEEP_ALIVE_S];
 static int turn; /* that was served last */
 
-static bool is_logged(const struct client *client)
-{
-    const struct settings *settings = &client->gateway->settings;
-    const char *level = evbus_config_get(settings->config, "log.level");
-    return !settings->quiet && level && strcasecmp(level, "debug") == 0;
-}
-
 void client_log(const struct client *client, const char *what, const char *subject)
 {
     char shown[NAME_MOST + 1];
-    if (!is_logged(client))
+    if (!settings_log_debug(&client->gateway->settings))
         return;
-    snprintf(shown, sizeof shown, "%s", subject ? subject : "");
-    for (char *at = shown; *at; at++)
-        if (*at < ' ' || *at > '~')
-            *at = '?';
+    text_copy_printable(shown, sizeof shown, subject ? subject : "");
     fprintf(stderr, "evbus-gateway: %s client %llu %s%s%s\n", client->kind->name,
             (unsigned long long)client->number, what, subject ? " " : "", shown);
 }
@@ -66,7 +56,7 @@ struct client *client_open(struct gateway *gateway, struct connection *connectio
     client->capacity = gateway->settings.queue_events;
     client->number = ++gateway->figures.clients_accepted;
     list_append(&turns[turn], &client->turn);
-    if (is_logged(client))
+    if (settings_log_debug(&gateway->settings))
         connection_peer(connection, address, sizeof address);
     client_log(client, "connected from", address);
     return client;
