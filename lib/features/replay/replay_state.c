@@ -78,10 +78,11 @@ void evb_replay_report_gap(struct evb_replay *replay, struct evb_gap gap)
  * recur, because reading continues at the oldest entry, which is the next to be trimmed. */
 static bool has_expired(struct evb_replay *replay, const struct evb_gap *gap)
 {
-    int64_t created_ms =
-        evb_server_clock_time_ms(&evb_replay_recovery(replay)->clock, replay->sub->created_ms);
+    struct evb_position created =
+        evb_server_clock_reached(&evb_replay_recovery(replay)->clock, replay->sub->created_ms);
     return gap->cause == EVB_LOSS_TRIMMED &&
-           (evb_position_is_none(evb_position_load(&replay->read)) || gap->to_ms < created_ms);
+           (evb_position_is_none(evb_position_load(&replay->read)) ||
+            gap->to_ms <= (int64_t)created.ms);
 }
 
 /* A resumable subscription gets its gap before any later position. One that is newer than the

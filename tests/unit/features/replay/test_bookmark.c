@@ -117,15 +117,28 @@ static void publish_many(void)
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);
 }
 
+static void await_barrier_after(struct evb_server_clock *clock, uint64_t events)
+{
+    struct evb_position end = {0};
+    for (struct wait wait = wait_for(SOON); end.n < events; nap_us(1000)) {
+        ck_assert(wait_more(&wait));
+        pthread_mutex_lock(&clock->lock);
+        end = evb_server_clock_reached(clock, INT64_MAX);
+        pthread_mutex_unlock(&clock->lock);
+    }
+}
+
 /* The queue has room for one event, so trimming overtakes the subscription at each step. */
 START_TEST(quiet_expiry_covers_only_events_from_before_the_subscription)
 {
     char options[700];
     subscribe("now");
     expect_next("evbus.position");
+    struct evb_server_clock *clock = &evb_replay_recovery(evb_replay_of(sub))->clock;
     evbus_unsubscribe(sub);
     publish_many();
     publish_many();
+    await_barrier_after(clock, 1000);
     ck_assert_int_eq(server_command(server, "XTRIM evbus:history:{0} MAXLEN 999"), 1);
 
     snprintf(options, sizeof options, "resumable=yes expired=quiet from=%s", data);
