@@ -278,8 +278,9 @@ int evbus_last_obstacle(int64_t *id);
  *          end after N handler calls
  *  from=now|last|all|AGE|TIME|POSITION
  *          begin in the history, then continue live; with group=, where a new group begins
- *  resumable=yes
- *          for queues: also deliver evbus.position, a value for from=, and evbus.missed, its gaps
+ *  resumable=yes, expired=warn|quiet
+ *          for queues: also deliver evbus.position, a value for from=, and evbus.missed, its gaps;
+ *          quiet: do not log or count the gap of a position that is older than the history
  *  durable=NAME, retries=N|forever
  *          continue where the last subscription with this name stopped; retries, also for leader=:
  *          retry a failed event in place instead of skipping it
@@ -317,7 +318,8 @@ int evbus_unsubscribe(evbus_sub *sub);
 evbus_queue *evbus_queue_open(evbus *bus, const char *options); /* size= bytes= full= discard= */
 /*
  * `tag` is returned with each event.
- * options: scope= echo= limit= from= durable= resumable= group= retries= timeout= key=, and:
+ * options: scope= echo= limit= from= durable= resumable= expired= group= retries= timeout= key=,
+ * and:
  *  ack=next
  *          a group's event is acknowledged when this thread takes the next one (the default)
  *  ack=call

@@ -13,7 +13,8 @@ from support import ROOT, WithRedis
 class Options(WithRedis):
     def test_every_option_of_the_library_is_a_keyword(self) -> None:
         table = re.findall(r'\{(\w+), \{"(\w+)", EVB_VALUE', (ROOT / "lib/bus/sub_options.c").read_text())
-        options = {name for _, name in table} - {"batch", "stall", "discard"}  # those are for authors of bindings
+        for_bindings_and_gateways = {"batch", "stall", "discard", "expired"}
+        options = {name for _, name in table} - for_bindings_and_gateways
         methods: list[tuple[Any, str]] = [
             (evbus.Bus.on, "resumable"),
             (evbus.Bus.subscribe, "resumable"),
