@@ -1,4 +1,5 @@
-// server.js - the application. It serves the page, signs a token for each user, and publishes their messages.
+// server.js - the application. It serves the page, signs a token for each user, and stores and publishes their messages.
+import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { createServer, get } from 'node:http';
 import { pipeline } from 'node:stream';
@@ -8,12 +9,17 @@ import jwt from 'jsonwebtoken';
 /** @typedef {import('node:http').IncomingMessage} Request */
 /** @typedef {import('node:http').ServerResponse} Response */
 /** @typedef {{id: number, name: string}} User */
+/** @typedef {{id: string, timestamp: string, from: string, text: string}} Message */
 /** @typedef {(request: Request, response: Response) => void | Promise<void>} Route */
 /** @typedef {(request: Request, response: Response, user: User) => void | Promise<void>} UserRoute */
 
 const { GATEWAY_URL = '', SIGNING_KEY = '', PUBLISH_TOKEN = '', PORT = '3000', TOKEN_SECONDS = '300' } = process.env;
 const BODY_BYTES_MAX = 4096;
+const STORED_MESSAGES_MAX = 50;
 const USERS = [{ id: 1, name: 'Alice' }, { id: 2, name: 'Bob' }];
+
+/** @type {Map<string, Message[]>} the latest messages of each type, oldest first; a stand-in for your database */
+const stored = new Map();
 
 /**
  * THIS LOGIN IS A STAND-IN: it trusts a cookie that anyone can set. Look up your own session here.
@@ -30,6 +36,9 @@ function loggedInUser(request) {
  */
 const typeOf = (user) => `user.${user.id}`;
 
+/** @param {User} user */
+const readableTypes = (user) => [typeOf(user), 'news'];
+
 /** @type {(response: Response, status: number, body: string, type?: string) => void} */
 function respond(response, status, body, type = 'text/plain') {
     response.writeHead(status, { 'Content-Type': `${type}; charset=utf-8`, 'Cache-Control': 'no-store' }).end(body);
@@ -37,7 +46,7 @@ function respond(response, status, body, type = 'text/plain') {
 
 /** @type {UserRoute} */
 function signToken(request, response, user) {
-    const claims = { types: [typeOf(user), 'news'] };
+    const claims = { types: readableTypes(user) };
     respond(response, 200, jwt.sign(claims, SIGNING_KEY, { algorithm: 'HS256', expiresIn: Number(TOKEN_SECONDS) }));
 }
 
@@ -52,15 +61,28 @@ async function sendMessage(request, response, user) {
     if (!text || (!recipient && form.get('to') !== 'all'))
         return respond(response, 400, 'Choose a recipient and enter a message.');
 
+    // Store first: a page that connects just after the event must find the message when it loads its state.
+    const type = recipient ? typeOf(recipient) : 'news';
+    const message = { id: randomUUID(), timestamp: new Date().toISOString(), from: user.name, text };
+    stored.set(type, [...stored.get(type) ?? [], message].slice(-STORED_MESSAGES_MAX));
+
     const published = await fetch(`${GATEWAY_URL}/api/events/publish?confirm=yes`, {
         method: 'POST',
         headers: { Authorization: `Bearer ${PUBLISH_TOKEN}` },
-        body: JSON.stringify({ type: recipient ? typeOf(recipient) : 'news', payload: { from: user.name, text } }),
+        body: JSON.stringify({ type, payload: message }),
     });
     const { error } = await published.json();
     if (!published.ok)
         throw new Error(`publishing got status ${published.status}: ${error}`);
     respond(response, 201, `Sent to ${recipient?.name ?? 'everybody'}.`);
+}
+
+/** @type {UserRoute} */
+function listMessages(request, response, user) {
+    const type = new URLSearchParams(request.url?.split('?')[1]).get('type') ?? '';
+    if (!readableTypes(user).includes(type))
+        return respond(response, 403, 'You may not read this type.');
+    respond(response, 200, JSON.stringify(stored.get(type) ?? []), 'application/json');
 }
 
 /** @type {Route} */
@@ -98,9 +120,9 @@ const routes = {
     'GET /follow.js': file('follow.js', 'text/javascript'),
     'GET /session': describeSession,
     'GET /bus-token': withLogin(signToken),
+    'GET /messages': withLogin(listMessages),
     'POST /messages': withLogin(sendMessage),
     'GET /bus/events': forwardToGateway,
-    'GET /bus/api/events/history': forwardToGateway,
 };
 
 /** @type {Route} */

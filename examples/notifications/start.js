@@ -54,7 +54,7 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'])
 const SIGNING_KEY = randomBytes(32).toString('hex');
 const PUBLISH_TOKEN = randomBytes(32).toString('hex');
 const tokens = join(folder, 'tokens');
-writeFileSync(tokens, `${SIGNING_KEY} sign,history user.* news\n${PUBLISH_TOKEN} publish user.* news\n`, { mode: 0o600 });
+writeFileSync(tokens, `${SIGNING_KEY} sign user.* news\n${PUBLISH_TOKEN} publish user.* news\n`, { mode: 0o600 });
 
 const socket = join(folder, 'redis');
 await start('redis-server', ['--port', '0', '--unixsocket', socket, '--dir', folder, '--save', ''], /ready to accept/i);

@@ -1,37 +1,188 @@
-// follow.js - an event stream that survives expired tokens and restarts, as in evbus_browsers(7).
+// follow.js - receives events from evbus-gateway in a page, and resumes after expired tokens, restarts and dead
+// connections. It has no dependencies: copy it to your site. evbus_browsers(7) shows how to call it.
+
+const TOKEN_PATH = '/bus-token'; // your application's route that signs a token
+const GATEWAY_PATH = '/bus'; // where your proxy serves the gateway
+
+const QUIET_MS = 20000; // the gateway's heartbeat comes every 15 seconds
+const ANSWER_MS = 25000; // a connection that stays quiet for this much longer is dead
+const STABLE_MS = 10000; // a stream that stays open this long was not refused
+const RETRY_FIRST_MS = 3000;
+const RETRY_MAX_MS = 30000;
 
 /** @typedef {{eventId: string, type: string, timestamp: string, data: any}} Envelope */
+/**
+ * @typedef {object} SocketMessage see "WebSocket" in evbus-gateway(1)
+ * @property {string} type
+ * @property {string} [pattern]
+ * @property {string} [lastEventId]
+ * @property {Envelope} [event]
+ * @property {string} [error]
+ * @property {any} [data]
+ */
+/**
+ * @typedef {object} Attempt one connection, as stayConnected() controls it
+ * @property {AbortSignal} signal is aborted when the connection must close
+ * @property {() => void} retry reports that the connection has ended
+ * @property {(ping?: () => void) => void} alive reports a message; `ping` asks a quiet gateway for another
+ * @property {() => void} unwatch reports that the connection has no heartbeat, until the next alive()
+ */
 
-/** @returns {Promise<string>} empty if the application is unreachable, or the user is logged out */
-export function fetchToken() {
-    return fetch('/bus-token', { cache: 'no-store' })
+/**
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<string>} empty if the application is unreachable, or the user is logged out
+ */
+export function fetchToken(signal) {
+    return fetch(TOKEN_PATH, { cache: 'no-store', signal })
         .then((response) => response.ok ? response.text() : '')
+        .then((token) => token.trim())
         .catch(() => '');
 }
 
 /**
+ * The delays differ, so that pages that were disconnected together do not return together.
+ * @param {number} failures in a row, before this one
+ */
+function retryDelay(failures) {
+    const longest = Math.min(RETRY_FIRST_MS * 2 ** failures, RETRY_MAX_MS);
+    return longest * (1 + 2 * Math.random()) / 3;
+}
+
+/**
+ * Calls `open` with a new token whenever the previous connection has ended or gone silent.
+ * @param {(token: string, attempt: Attempt) => void} open
+ * @param {AbortSignal} [stop]
+ */
+async function stayConnected(open, stop) {
+    let current = new AbortController();
+    let failures = 0;
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let timer;
+
+    /** @type {(delayMs: number, action: () => void) => void} replaces the pending action */
+    function schedule(delayMs, action) {
+        clearTimeout(timer);
+        timer = setTimeout(action, delayMs);
+    }
+
+    function retry() {
+        current.abort();
+        schedule(retryDelay(failures++), connect);
+    }
+
+    /** @type {Attempt['alive']} */
+    function alive(ping) {
+        failures = 0;
+        // Two steps, because a hidden tab runs timers late: the time to answer starts with the ping.
+        schedule(QUIET_MS, () => {
+            schedule(ANSWER_MS, retry);
+            ping?.();
+        });
+    }
+
+    function unwatch() {
+        schedule(STABLE_MS, () => { failures = 0; });
+    }
+
+    async function connect() {
+        current = new AbortController();
+        const { signal } = current;
+        schedule(QUIET_MS + ANSWER_MS, retry); // the request for a token can hang too
+
+        const token = await fetchToken(signal);
+        if (signal.aborted)
+            return;
+        if (token)
+            open(token, { signal, retry, alive, unwatch });
+        else
+            retry();
+    }
+
+    if (stop?.aborted)
+        return;
+    stop?.addEventListener('abort', () => {
+        clearTimeout(timer);
+        current.abort();
+    });
+    await connect();
+}
+
+/**
+ * Follows a type or pattern on an event stream.
  * @param {string} type
  * @param {(event: Envelope) => void} show receives each event
  * @param {() => void} reload is called when the stream has started, and whenever events may be missing
- * @param {string} lastEventId
- * @returns {Promise<unknown>}
+ * @param {{signal?: AbortSignal, lastEventId?: string} | string} options `signal` stops the stream, and `lastEventId`
+ *     is the position to resume from. A string is that position.
+ * @returns {Promise<void>} does not wait for the connection
  */
-export async function follow(type, show, reload, lastEventId = '') {
-    const again = () => setTimeout(follow, 1000 + 2000 * Math.random(),
-        type, show, reload, lastEventId);
-    const access_token = await fetchToken();
-    if (!access_token) return again();
+export function follow(type, show, reload, options = {}) {
+    const settings = typeof options === 'string' ? { lastEventId: options } : options;
+    let lastEventId = settings?.lastEventId ?? '';
 
-    const events = new EventSource('/bus/events?' + new URLSearchParams(
-        { type, access_token, lastEventId, positions: 'yes' }));
-    /** @param {MessageEvent} message */
-    const savePosition = (message) => {
-        if (!lastEventId && message.lastEventId) reload();
-        lastEventId = message.lastEventId || lastEventId;
-    };
-    events.addEventListener('position', savePosition);
-    events.addEventListener('message', savePosition);
-    events.addEventListener('gap', reload);
-    events.onmessage = ({ data }) => show(JSON.parse(data));
-    events.onerror = () => { events.close(); again(); };
+    return stayConnected((access_token, { signal, retry, alive, unwatch }) => {
+        const query = new URLSearchParams({ type, access_token, lastEventId, positions: 'yes' });
+        const events = new EventSource(`${GATEWAY_PATH}/events?${query}`);
+        signal.addEventListener('abort', () => events.close());
+
+        /** @type {(name: string, listener: (message: MessageEvent) => void) => void} */
+        const on = (name, listener) => events.addEventListener(name, listener, { signal });
+
+        /** @param {MessageEvent} message */
+        function savePosition(message) {
+            const isFirst = !lastEventId;
+            lastEventId = message.lastEventId || lastEventId;
+            alive();
+            if (!lastEventId)
+                unwatch();
+            else if (isFirst)
+                reload();
+        }
+
+        // Without a position, as on a bus without history, the heartbeat is a comment, which EventSource hides.
+        on('open', () => lastEventId || unwatch());
+        on('position', savePosition);
+        on('message', savePosition);
+        on('message', ({ data }) => show(JSON.parse(data)));
+        on('gap', reload);
+        on('error', retry); // EventSource itself would reconnect with the old token
+    }, settings?.signal);
+}
+
+/**
+ * Follows several types or patterns on one WebSocket.
+ * @param {string[]} patterns
+ * @param {(message: SocketMessage) => void} onMessage receives each message of the gateway, except for `pong`
+ * @param {{signal?: AbortSignal, ids?: Map<string, string>} | Map<string, string>} options `signal` stops the socket,
+ *     and `ids` holds each pattern's position, which is kept up to date. A Map is these positions.
+ * @returns {Promise<void>} does not wait for the connection
+ */
+export function followSocket(patterns, onMessage, options = {}) {
+    const settings = options instanceof Map ? { ids: options } : options;
+    const ids = settings.ids ?? new Map();
+
+    return stayConnected((access_token, { signal, retry, alive }) => {
+        const site = location.origin.replace('http', 'ws');
+        const socket = new WebSocket(`${site}${GATEWAY_PATH}/ws?${new URLSearchParams({ access_token })}`);
+        signal.addEventListener('abort', () => socket.close());
+
+        /** @param {object} message */
+        const send = (message) => socket.send(JSON.stringify(message));
+        const ping = () => send({ type: 'ping' }); // a page cannot see the protocol's own pings
+
+        socket.addEventListener('open', () => {
+            alive(ping);
+            for (const pattern of patterns)
+                send({ type: 'subscribe', pattern, lastEventId: ids.get(pattern) ?? '' });
+        }, { signal });
+        socket.addEventListener('message', ({ data }) => {
+            const message = JSON.parse(data);
+            alive(ping);
+            if (message.lastEventId)
+                ids.set(message.pattern, message.lastEventId);
+            if (message.type !== 'pong')
+                onMessage(message);
+        }, { signal });
+        socket.addEventListener('close', retry, { signal });
+    }, settings.signal);
 }

@@ -1,7 +1,7 @@
 // page.js - the page: a stand-in login, a form, and a feed for each of the user's two event types.
-import { fetchToken, follow } from './follow.js';
+import { follow } from './follow.js';
 
-/** @typedef {import('./follow.js').Envelope} Envelope */
+/** @typedef {{id: string, timestamp: string, from: string, text: string}} Message */
 /** @typedef {{id: number, name: string}} User */
 
 const FEED_EVENTS_MAX = 50;
@@ -21,29 +21,28 @@ function element(tag, ...children) {
     return node;
 }
 
-/** @param {Envelope} event */
-function listItem({ data, timestamp }) {
+/** @param {Message} message */
+function listItem({ timestamp, from, text }) {
     const time = new Date(timestamp).toLocaleTimeString();
-    const item = element('li', element('p', data.text), element('small', `${data.from}, ${time}`));
+    const item = element('li', element('p', text), element('small', `${from}, ${time}`));
     item.dataset.timestamp = timestamp;
     return item;
 }
 
 /**
+ * Asks the application, because a search of the bus's history would read the events of all users.
  * @param {string} type
- * @returns {Promise<Envelope[]>} oldest first
+ * @returns {Promise<Message[]>} oldest first
  */
-async function fetchHistory(type) {
-    const query = new URLSearchParams({ type, limit: String(FEED_EVENTS_MAX), source: 'redis' });
-    const headers = { Authorization: `Bearer ${await fetchToken()}` };
-    const response = await fetch(`/bus/api/events/history?${query}`, { headers });
+async function fetchMessages(type) {
+    const response = await fetch(`/messages?${new URLSearchParams({ type })}`);
     if (!response.ok)
         throw new Error(`status ${response.status}`);
-    return (await response.json()).events.reverse();
+    return response.json();
 }
 
 /**
- * Keeps the latest events of a type in a section of the page, newest first.
+ * Keeps the latest messages of a type in a section of the page, newest first.
  * @param {string} section its selector
  * @param {string} type
  */
@@ -51,21 +50,21 @@ function startFeed(section, type) {
     const list = find(`${section} ol`);
     const status = find(`${section} .status`);
 
-    /** @param {Envelope} event */
-    function show(event) {
-        const id = `${type}-${event.eventId}`;
+    /** @param {Message} message */
+    function show(message) {
+        const id = `${type}-${message.id}`;
         if (document.getElementById(id))
-            return; // the history and the stream can overlap
+            return; // the loaded messages and the stream can overlap
 
-        const older = [...list.querySelectorAll('li')].find(({ dataset }) => String(dataset.timestamp) <= event.timestamp);
-        list.insertBefore(Object.assign(listItem(event), { id }), older ?? null);
+        const older = [...list.querySelectorAll('li')].find(({ dataset }) => String(dataset.timestamp) <= message.timestamp);
+        list.insertBefore(Object.assign(listItem(message), { id }), older ?? null);
         list.children[FEED_EVENTS_MAX]?.remove();
         status.textContent = '';
     }
 
     async function reload() {
         try {
-            (await fetchHistory(type)).forEach(show);
+            (await fetchMessages(type)).forEach(show);
             status.textContent = list.children.length > 0 ? '' : 'Nothing yet.';
         } catch (error) {
             status.textContent = `Cannot load earlier messages (${error}). Retrying…`;
@@ -73,7 +72,9 @@ function startFeed(section, type) {
         }
     }
 
-    follow(type, show, reload);
+    // An event from "evbus pub" may have no id or timestamp in its data. Logging in reloads this page, so it needs no
+    // signal to stop the stream, as a single-page application does.
+    follow(type, ({ eventId, timestamp, data }) => show({ id: eventId, timestamp, ...data }), reload);
 }
 
 /** @param {SubmitEvent} event */

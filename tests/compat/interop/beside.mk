@@ -59,7 +59,7 @@ $(B)/incidents: $(BB)/incidents.mjs $(B)/evbus-gateway $(B)/evbus $(BB)/service
 
 # examples/notifications and the code of evbus_browsers(7), in each browser.
 NOTIFICATIONS := $(patsubst examples/%,$(BB)/%,$(wildcard $(addprefix examples/notifications/,*.js *.json public/*)))
-BROWSER_TESTS := browser_chromium browser_firefox
+BROWSER_TESTS := browser_chromium browser_firefox browser_webkit
 
 $(NOTIFICATIONS): $(BB)/%: examples/%
 	@mkdir -p $(@D)
@@ -69,7 +69,12 @@ $(BB)/notifications/npm.ok: $(BB)/notifications/package.json | $(BB)/npm.ok
 	$(call say,NPM)npm install --prefix $(@D) --loglevel=error --include=dev --no-package-lock --no-audit --no-fund >/dev/null
 	@touch $@
 
-$(BB)/notifications/browsers.mjs: tests/compat/interop/browsers.mjs $(NOTIFICATIONS) $(BB)/notifications/npm.ok
+$(BB)/notifications/browser_drivers.mjs: tests/compat/interop/browser_drivers.mjs
+	@mkdir -p $(@D)
+	@install -m 644 $< $@
+
+$(BB)/notifications/browsers.mjs: tests/compat/interop/browsers.mjs $(NOTIFICATIONS) \
+	$(addprefix $(BB)/notifications/,browser_drivers.mjs npm.ok)
 	@install -m 755 $< $@
 
 $(BROWSER_TESTS:%=$(B)/%): $(BB)/notifications/browsers.mjs $(B)/evbus-gateway $(B)/evbus
@@ -77,7 +82,7 @@ $(BROWSER_TESTS:%=$(B)/%): $(BB)/notifications/browsers.mjs $(B)/evbus-gateway $
 
 check-browsers: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(BROWSER_TESTS:%=$(B)/%)
-	@$(BUILT_WITH) tests/run.sh $(or $(ONLY),$(BROWSER_TESTS))
+	@EVB_TEST_REAL_TIME=1 $(BUILT_WITH) tests/run.sh $(or $(ONLY),$(BROWSER_TESTS))
 
 check-beside: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(B)/beside_others $(B)/beside_dashboard

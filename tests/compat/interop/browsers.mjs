@@ -1,19 +1,20 @@
 #!/usr/bin/env node
 // browsers.mjs - examples/notifications and the code of evbus_browsers(7) in a real browser, behind
-// examples/deploy/nginx.conf. It uses Firefox if it is called as browser_firefox, and otherwise Chromium.
-// EVB_TEST_CHROMIUM, EVB_TEST_FIREFOX: the browser, if it is not in PATH.
+// examples/deploy/nginx.conf. The program's name selects the browser (browser_drivers.mjs).
+// EVB_TEST_REAL_TIME=1 adds a step that waits about a minute for the page's own timers.
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
-import { delimiter, join } from 'node:path';
+import { basename, delimiter, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { chromium, firefox } from 'playwright-core';
+import { launchers } from './browser_drivers.mjs';
 
-/** @typedef {import('playwright-core').Page} Page */
+/** @typedef {import('./browser_drivers.mjs').Page} Page */
 /** @typedef {{child: import('node:child_process').ChildProcess, log: string, ended: Promise<unknown>}} Server */
 /** @typedef {{page: Page, type: string}} User */
 
@@ -26,8 +27,9 @@ const TEST_TOKEN = randomBytes(32).toString('hex');
 const build = fileURLToPath(new URL('../..', import.meta.url));
 const example = fileURLToPath(new URL('.', import.meta.url)); // this file is copied beside the example's
 const folder = mkdtempSync(join(tmpdir(), 'evb-browsers-'));
-const [sitePort, gatewayPort, applicationPort, demoPort] =
-    String(execFileSync('tests/harness/free_ports.py', ['4', String(process.pid)])).trim().split(' ');
+const [sitePort, nginxPort, upstreamPort, gatewayPort, applicationPort, demoPort, ...sparePorts] =
+    String(execFileSync('tests/harness/free_ports.py', ['14', String(process.pid)])).trim().split(' ');
+const SITE_URL = `https://127.0.0.1:${sitePort}/`;
 const GATEWAY_URL = `http://127.0.0.1:${gatewayPort}`;
 const redisUrl = `unix://${folder}/redis`;
 const environment = {
@@ -46,10 +48,12 @@ const published = { 'user.1': [], 'user.2': [], news: [] };
 let gateway;
 /** @type {Server} */
 let application;
-/** @type {import('playwright-core').Browser | undefined} */
+/** @type {import('./browser_drivers.mjs').Browser | undefined} */
 let browser;
+/** @type {Page} its timers run only when the test advances its clock */
+let clockPage;
 
-/** @param {() => unknown} check is repeated until it no longer throws */
+/** @type {import('./browser_drivers.mjs').Host['eventually']} repeats the check until it no longer throws */
 async function eventually(check) {
     const deadline = Date.now() + DEADLINE_MS;
     for (;;) {
@@ -94,8 +98,8 @@ async function kill(server, signal = 'SIGKILL') {
     await server.ended;
 }
 
-const startGateway = () => start(['evbus-gateway', '--listen', `127.0.0.1:${gatewayPort}`, '--url', redisUrl,
-    '--tokens', join(folder, 'tokens')], /listening on/);
+const startGateway = (options = ['--url', redisUrl]) => start(['evbus-gateway', '--listen', `127.0.0.1:${gatewayPort}`,
+    '--tokens', join(folder, 'tokens'), ...options], /listening on/);
 
 /** @param {number} tokenSeconds */
 const startApplication = (tokenSeconds) => start(['node', join(example, 'server.js')], /Open http/,
@@ -103,8 +107,8 @@ const startApplication = (tokenSeconds) => start(['node', join(example, 'server.
 
 function startNginx() {
     const site = readFileSync('examples/deploy/nginx.conf', 'utf8').replace('# location / ', 'location / ')
-        .replace(':3000', `:${applicationPort}`).replace(':8080', `:${gatewayPort}`)
-        .replace('listen 443', `listen 127.0.0.1:${sitePort}`).replace('Host bus.example.com', `Host 127.0.0.1:${sitePort}`)
+        .replace(':3000', `:${applicationPort}`).replace(':8080', `:${upstreamPort}`)
+        .replace('listen 443', `listen 127.0.0.1:${nginxPort}`).replace('Host bus.example.com', `Host 127.0.0.1:${sitePort}`)
         .replace(/\/etc\/nginx|\/var\/log\/nginx/g, folder);
     const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path temp;`);
     writeFileSync(join(folder, 'nginx.conf'),
@@ -115,9 +119,34 @@ function startNginx() {
     return start(['nginx', '-e', 'stderr', '-p', folder, '-c', 'nginx.conf'], /nginx\/\d/);
 }
 
+/**
+ * Relays TCP connections. After silence(), the current ones carry nothing and stay open, as when a router forgets them.
+ * @type {(port: string, targetPort: string) => {silence: () => void}}
+ */
+function startRelay(port, targetPort) {
+    /** @type {(() => void)[]} */
+    const silencers = [];
+    createServer({ allowHalfOpen: true, noDelay: true }, (near) => {
+        const far = connect({ host: '127.0.0.1', port: Number(targetPort), noDelay: true });
+        let isSilent = false;
+        for (const [from, to] of [[near, far], [far, near]]) {
+            from.on('data', (data) => isSilent || to.write(new Uint8Array(data)));
+            from.on('end', () => isSilent || to.end());
+            from.on('error', () => isSilent || to.destroy());
+        }
+        silencers.push(() => { isSilent = true; });
+    }).listen(Number(port), '127.0.0.1');
+    return { silence: () => silencers.splice(0).forEach((silence) => silence()) };
+}
+
+const beforeNginx = startRelay(sitePort, nginxPort);
+const behindNginx = startRelay(upstreamPort, gatewayPort);
+
 /** @param {string} path */
 const askGateway = (path, token = TEST_TOKEN) =>
     fetch(GATEWAY_URL + path, { headers: { authorization: `Bearer ${token}`, connection: 'close' } });
+
+const countClients = async () => (await (await askGateway('/stats')).json()).gateway.clients;
 
 /** @type {(type: string, text: string) => void} */
 function publish(type, text) {
@@ -131,73 +160,127 @@ const publishToAll = (text) => Object.keys(published).forEach((type) => publish(
 
 // ---- browsers ----
 
-// Playwright turns off updates, telemetry and the like. Without a proxy and name lookup, the rest reaches no host either.
-function launchBrowser() {
-    if (process.argv[1].endsWith('browser_firefox')) {
-        return firefox.launch({
-            channel: 'moz-firefox', // an unpatched Firefox, through WebDriver BiDi
-            executablePath: process.env.EVB_TEST_FIREFOX ?? findProgram('firefox-esr', 'firefox'),
-            firefoxUserPrefs: {
-                'network.captive-portal-service.enabled': false,
-                'network.connectivity-service.enabled': false,
-                'network.dns.disabled': true,
-                'network.proxy.type': 0,
-                'network.trr.mode': 5,
-            },
-        });
-    }
-    return chromium.launch({
-        executablePath: process.env.EVB_TEST_CHROMIUM ?? findProgram('chromium', 'chromium-browser', 'google-chrome'),
-        chromiumSandbox: process.getuid?.() !== 0,
-        args: ['--disable-background-networking', '--disable-quic', '--no-proxy-server',
-            '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'],
+/** @param {string} url */
+async function openPage(url) {
+    const freePort = () => sparePorts.pop() ?? assert.fail('no spare port is left');
+    browser ??= await launchers[basename(process.argv[1])]({ findProgram, eventually, freePort, folder, deadlineMs: DEADLINE_MS });
+    return browser.open(url);
+}
+
+/** @type {(page: Page, script: string, expected: unknown) => Promise<void>} */
+const waitFor = (page, script, expected) => eventually(async () => assert.deepEqual(await page.evaluate(script), expected));
+
+/** @param {string} selector */
+const textsOf = (selector) => `[...document.querySelectorAll('${selector}')].map((node) => node.textContent)`;
+
+/** @type {(page: Page, name: string) => Promise<void>} */
+async function clickLogin(page, name) {
+    const position = await eventually(async () => {
+        const index = (await page.evaluate(textsOf('nav button'))).indexOf(`Log in as ${name}`);
+        assert.notEqual(index, -1);
+        return index + 1;
     });
+    await page.click(`nav button:nth-child(${position})`);
 }
 
 /** @type {(url: string, name: string) => Promise<Page>} */
 async function logIn(url, name) {
-    browser ??= await launchBrowser();
-    const page = await browser.newPage({ ignoreHTTPSErrors: true });
-    page.setDefaultTimeout(DEADLINE_MS);
-    await page.goto(url);
-    await page.getByText(`Log in as ${name}`).click();
-    await eventually(async () => assert.equal(await page.getByText('Nothing yet.').count(), 2));
+    const page = await openPage(url);
+    await clickLogin(page, name);
+    await waitFor(page, textsOf('.status'), ['Nothing yet.', 'Nothing yet.']);
     return page;
 }
 
 /** @type {(page: Page, recipient: string, text: string) => Promise<void>} */
 async function sendByForm(page, recipient, text) {
-    await page.selectOption('select', { label: recipient });
-    await page.fill('input', text);
+    await page.evaluate(`
+        document.forms[0].to.selectedIndex = ${textsOf('option')}.indexOf('${recipient}');
+        document.forms[0].text.value = ${JSON.stringify(text)};`);
     await page.click('form button');
-    await eventually(async () => assert.equal(await page.inputValue('input'), ''));
+    await waitFor(page, 'document.forms[0].text.value', '');
 }
 
 /** @type {(page: Page, section: string) => Promise<string[]>} oldest first */
-const feed = async (page, section) => (await page.locator(`${section} li p`).allTextContents()).reverse();
+const feed = async (page, section) => (await page.evaluate(textsOf(`${section} li p`))).reverse();
 
 /**
- * The example's page hides duplicates and repairs gaps, so the guide's functions run beside it and record everything.
+ * The example's page hides duplicates and repairs gaps, so the guide's calls run beside it and record everything.
  * @param {User} user
  */
 function runGuide({ page, type }) {
-    return page.addScriptTag({ content: `
-        ${guideBlock('function follow(')}
-        ${guideBlock('function followSocket(')}
-        const types = ['${type}', 'news'];
+    const code = `
         const record = (lists, key, text) => (lists[key] ??= []).push(text);
         window.seen = { stream: {}, socket: {} };
-        for (const type of types)
-            follow(type, (event) => record(seen.stream, type, event.data.text), () => record(seen.stream, type, 'load'));
-        followSocket(types, (message) => {
+        const logoutButton = document.body.appendChild(Object.assign(document.createElement('button'), { id: 'logout' }));
+        const show = (event) => record(seen.stream, event.type, event.data.text);
+        const reload = () => record(seen.stream, 'user.7', 'load');
+        function onMessage(message) {
             if (message.type === 'subscribed')
                 seen.socket[message.pattern] ??= ['load'];
             else if (message.type === 'event')
                 record(seen.socket, message.pattern, message.event.data.text);
-            else if (message.type === 'gap' || message.type === 'lost')
-                record(seen.socket, 'losses', message);
-        });` });
+            else if (['gap', 'lost', 'pong'].includes(message.type))
+                record(seen.socket, 'unexpected', message);
+        }
+        ${guideBlock('{ follow }')}
+        ${guideBlock('{ followSocket }')}
+        follow('news', show, () => record(seen.stream, 'news', 'load'), { signal: login.signal });`.replaceAll('user.7', type);
+    return page.evaluate(`document.head.append(Object.assign(document.createElement('script'),
+        { type: 'module', textContent: ${JSON.stringify(code)} }))`);
 }
+
+/** @type {(page: Page, own: string[]) => Promise<void>} waits until runGuide() has recorded these events of Alice */
+function waitForAlice(page, own) {
+    const expected = { 'user.1': ['load', ...own], news: ['load'] };
+    return waitFor(page, 'window.seen', { stream: expected, socket: expected });
+}
+
+/**
+ * Runs the guide's calls for Alice, on a page that has no other connections.
+ * @param {string} prelude a script to run first
+ */
+async function openGuideAlone(prelude = '') {
+    const page = await openPage(SITE_URL);
+    await waitFor(page, textsOf('nav button'), ['Log in as Alice', 'Log in as Bob']);
+    await page.evaluate(`${prelude}; document.cookie = 'example_user=1'`);
+    await runGuide({ page, type: 'user.1' });
+    await waitForAlice(page, []);
+    return page;
+}
+
+// Replaces the page's timers, makes random delays as long as possible, and records the real connections.
+const MANUAL_CLOCK = `{
+    const timers = new Map();
+    let now = 0, lastId = 0;
+    window.setTimeout = (action, delay) => (timers.set(++lastId, { action, due: now + delay }), lastId);
+    window.clearTimeout = (id) => timers.delete(id);
+    window.pendingDelays = () => [...timers.values()].map(({ due }) => due - now);
+    window.advance = (milliseconds) => {
+        const end = now + milliseconds;
+        for (;;) {
+            const [id, timer] = [...timers].sort(([, a], [, b]) => a.due - b.due)[0] ?? [];
+            now = Math.min(timer?.due ?? end, end);
+            if (!timer || timer.due > end)
+                return;
+            timers.delete(id);
+            timer.action();
+        }
+    };
+    Math.random = () => 1;
+
+    window.connections = [];
+    window.countOpen = () => connections.filter((each) => each.readyState === each.OPEN).length;
+    for (const name of ['EventSource', 'WebSocket']) {
+        window[name] = class extends window[name] {
+            constructor(url) {
+                super(url);
+                connections.push(this);
+                for (const kind of ['message', 'position'])
+                    this.addEventListener(kind, () => { this.heardAt = now; });
+            }
+        };
+    }
+}`;
 
 async function assertReceived(texts = published) {
     for (const { page, type } of users) {
@@ -212,11 +295,12 @@ async function assertReceived(texts = published) {
  * @param {Page} page
  */
 async function openPlainEventSource(page) {
-    await page.addScriptTag({ content: `
+    await page.evaluate(`{
         const source = new EventSource('/bus/events?type=quiet&access_token=${TEST_TOKEN}');
-        window.plain = { opens: 0, texts: [] };
         source.onopen = () => plain.opens++;
-        source.onmessage = ({ data }) => plain.texts.push(JSON.parse(data).data.text);` });
+        source.onmessage = ({ data }) => plain.texts.push(JSON.parse(data).data.text);
+        window.plain = { opens: 0, texts: [] };
+    }`);
     await eventually(async () => assert.ok(await page.evaluate('window.plain.opens')));
 
     const laterClient = await start(['curl', '-sN', `${GATEWAY_URL}/events?type=quiet&access_token=${TEST_TOKEN}`], /^id: /m);
@@ -226,11 +310,6 @@ async function openPlainEventSource(page) {
 
 // ---- steps ----
 
-function exampleHasTheCodeOfTheGuide() {
-    const code = readFileSync(join(example, 'public/follow.js'), 'utf8').replace(/^ *\/\*\*[^]*?\*\/\n|^\/\/.*|^export /gm, '');
-    assert.equal(code.trim(), guideBlock('function follow(').trim());
-}
-
 async function exampleStartsItsOwnServers() {
     const TMPDIR = mkdtempSync(join(folder, 'demo-'));
     const demo = await start(['node', join(example, 'start.js')], /Open http/, { PORT: demoPort, TMPDIR });
@@ -239,8 +318,9 @@ async function exampleStartsItsOwnServers() {
     await sendByForm(page, 'Alice', '<b>Grüße</b> & 🎉');
     await eventually(async () => assert.deepEqual(await feed(page, '#own'), ['<b>Grüße</b> & 🎉']));
 
-    await page.getByText('Log in as Bob').click();
+    await clickLogin(page, 'Bob');
     await eventually(async () => assert.deepEqual(await feed(page, '#own'), ['stored']));
+    assert.equal(await page.evaluate(`fetch('/messages?type=user.1').then(({ status }) => status)`), 403);
 
     await page.close();
     await kill(demo, 'SIGTERM');
@@ -248,14 +328,14 @@ async function exampleStartsItsOwnServers() {
 }
 
 async function usersConnectThroughNginx() {
-    const tokens = guideBlock('sign,history').replace('SIGNING_KEY', SIGNING_KEY).replace('PUBLISH_TOKEN', PUBLISH_TOKEN);
+    const tokens = guideBlock('PUBLISH_TOKEN').replace('SIGNING_KEY', SIGNING_KEY).replace('PUBLISH_TOKEN', PUBLISH_TOKEN);
     writeFileSync(join(folder, 'tokens'), `${tokens}${TEST_TOKEN} admin,read\n`, { mode: 0o600 });
     await start(['redis-server', '--port', '0', '--unixsocket', join(folder, 'redis'), '--dir', folder, '--save', ''],
         /ready to accept/i);
     [gateway, application] = await Promise.all([startGateway(), startApplication(SHORT_TOKEN_SECONDS), startNginx()]);
 
     for (const [name, type] of [['Alice', 'user.1'], ['Bob', 'user.2']])
-        users.push({ page: await logIn(`https://127.0.0.1:${sitePort}/`, name), type });
+        users.push({ page: await logIn(SITE_URL, name), type });
     await Promise.all(users.map(runGuide));
     await eventually(assertReceived);
     assert.equal(await users[0].page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'), 'h2');
@@ -277,7 +357,7 @@ async function usersResumeAfterTheirTokensExpire() {
 
     const beforeExpiry = structuredClone(published);
     publishToAll('after expiry');
-    await eventually(async () => assert.equal((await (await askGateway('/stats')).json()).gateway.clients, 0));
+    await eventually(async () => assert.equal(await countClients(), 0));
     await assertReceived(beforeExpiry);
 
     publishToAll('while disconnected');
@@ -286,8 +366,8 @@ async function usersResumeAfterTheirTokensExpire() {
 }
 
 async function tokenCoversOnlyItsUser() {
-    const token = String(await users[0].page.evaluate('fetchToken()'));
-    for (const path of ['/events?type=user.2', '/events?type=user.*', '/api/events/history?type=user.2'])
+    const token = String(await users[0].page.evaluate(`import('/follow.js').then(({ fetchToken }) => fetchToken())`));
+    for (const path of ['/events?type=user.2', '/events?type=user.*', '/api/events/history?type=user.1'])
         assert.equal((await askGateway(path, token)).status, 403, path);
     assert.equal((await fetch(`http://127.0.0.1:${applicationPort}/bus-token`)).status, 401);
 }
@@ -314,6 +394,111 @@ async function plainEventSourceResumesBeforeItsFirstEvent() {
     await eventually(async () => assert.deepEqual(await users[0].page.evaluate('window.plain.texts'), ['missed', 'last']));
 }
 
+// The example's feed is still connected, which shows when the events have reached the browser.
+async function logoutEndsTheEvents() {
+    const [{ page }] = users;
+    const [seen, clients] = [await page.evaluate('window.seen'), await countClients()];
+    await page.click('#logout');
+    publishToAll('after the logout');
+    await eventually(async () => assert.deepEqual(await feed(page, '#own'), published['user.1']));
+    await eventually(async () => assert.ok(await countClients() <= clients - 3));
+    assert.deepEqual(await page.evaluate('window.seen'), seen);
+
+    for (const user of users.splice(0))
+        await user.page.close();
+}
+
+async function quietConnectionsStayOpen() {
+    const page = await openGuideAlone(MANUAL_CLOCK);
+    await page.evaluate('advance(40000)');
+    await waitFor(page, 'connections.map(({ heardAt }) => heardAt)', [40000, 40000, 40000]);
+    await page.evaluate('advance(40000)');
+    assert.deepEqual(await page.evaluate('[connections.length, countOpen()]'), [3, 3]);
+    await page.close();
+}
+
+async function silentConnectionsAreReplaced() {
+    clockPage = await openGuideAlone(MANUAL_CLOCK);
+    behindNginx.silence();
+    publish('user.1', 'in the silence');
+    await clockPage.evaluate('advance(45000)');
+    assert.equal(await clockPage.evaluate('countOpen()'), 0);
+    await clockPage.evaluate('advance(3000)');
+    await waitForAlice(clockPage, ['in the silence']);
+}
+
+async function retriesBackOffToThirtySeconds() {
+    await kill(gateway);
+    for (const delay of [3000, 6000, 12000, 24000, 30000]) {
+        await waitFor(clockPage, 'pendingDelays()', [delay, delay, delay]);
+        await clockPage.evaluate(`advance(${delay})`);
+    }
+    await waitFor(clockPage, 'pendingDelays()', [30000, 30000, 30000]);
+
+    gateway = await startGateway();
+    publish('user.1', 'after the retries');
+    await clockPage.evaluate('advance(30000)');
+    await waitForAlice(clockPage, ['in the silence', 'after the retries']);
+    await waitFor(clockPage, 'connections.slice(-3).every(({ heardAt }) => heardAt)', true);
+
+    await kill(gateway);
+    await waitFor(clockPage, 'pendingDelays()', [3000, 3000, 3000]);
+}
+
+async function logoutEndsTheRetries() {
+    await clockPage.click('#logout');
+    assert.deepEqual(await clockPage.evaluate('pendingDelays()'), []);
+
+    const outcome = await clockPage.evaluate(`import('/follow.js').then(async ({ follow, followSocket }) => {
+        connections.length = 0;
+        const login = new AbortController();
+        const { signal } = login;
+        const start = () => [follow('news', alert, alert, { signal }), followSocket(['news'], alert, { signal })];
+        const fetchingTokens = start();
+        login.abort();
+        await Promise.all([...fetchingTokens, ...start()]);
+        return { connections: connections.length, timers: pendingDelays() };
+    })`);
+    assert.deepEqual(outcome, { connections: 0, timers: [] });
+}
+
+// Its heartbeat is a comment, which a page cannot see.
+async function streamWithoutPositionStaysOpen() {
+    gateway = await startGateway([]);
+    await clockPage.evaluate(`import('/follow.js').then(({ follow }) => follow('news', alert, alert))`);
+    await waitFor(clockPage, 'countOpen()', 1);
+    await clockPage.evaluate('advance(600000)');
+    assert.deepEqual(await clockPage.evaluate('[connections.length, countOpen()]'), [1, 1]);
+    await kill(gateway);
+    gateway = await startGateway();
+}
+
+async function positionalArgumentsStillResume() {
+    const reader = await start(['curl', '-sN', `${GATEWAY_URL}/events?type=news&access_token=${TEST_TOKEN}`], /^id: .*\n/m);
+    await kill(reader);
+    const id = reader.log.match(/^id: (.*)/m)?.[1];
+    publish('news', 'resumed');
+
+    await clockPage.evaluate(`import('/follow.js').then(({ follow, followSocket }) => {
+        window.resumed = [];
+        follow('news', ({ data }) => resumed.push(data.text), () => resumed.push('load'), '${id}');
+        followSocket(['news'], ({ event }) => event && resumed.push(event.data.text), new Map([['news', '${id}']]));
+    })`);
+    await waitFor(clockPage, 'window.resumed', ['resumed', 'resumed']);
+    await clockPage.close();
+}
+
+// Here the browser must also give up its HTTP/2 connection, or the request for a token would hang too.
+async function deadNetworkPathIsReplacedWithinNinetySeconds() {
+    const page = await openGuideAlone();
+    const began = Date.now();
+    beforeNginx.silence();
+    publish('user.1', 'on a dead path');
+    await waitForAlice(page, ['on a dead path']);
+    assert.ok(Date.now() - began < 90000, `it took ${Date.now() - began} ms`);
+    await page.close();
+}
+
 function logsHaveNoSecrets() {
     const files = readdirSync(folder).filter((name) => name.endsWith('.log'));
     const logs = [...files.map((name) => readFileSync(join(folder, name))), ...servers.map(({ log }) => log)].join('\n');
@@ -321,9 +506,11 @@ function logsHaveNoSecrets() {
     assert.doesNotMatch(logs, new RegExp(['eyJhbGci', SIGNING_KEY, PUBLISH_TOKEN, TEST_TOKEN].join('|'))); // a JWT's start
 }
 
-const steps = [exampleHasTheCodeOfTheGuide, exampleStartsItsOwnServers, usersConnectThroughNginx,
-    messagesReachOnlyTheirRecipients, usersResumeAfterTheirTokensExpire, tokenCoversOnlyItsUser,
-    usersResumeAfterTheGatewayIsKilled, plainEventSourceResumesBeforeItsFirstEvent, logsHaveNoSecrets];
+const steps = [exampleStartsItsOwnServers, usersConnectThroughNginx, messagesReachOnlyTheirRecipients,
+    usersResumeAfterTheirTokensExpire, tokenCoversOnlyItsUser, usersResumeAfterTheGatewayIsKilled,
+    plainEventSourceResumesBeforeItsFirstEvent, logoutEndsTheEvents, quietConnectionsStayOpen, silentConnectionsAreReplaced,
+    retriesBackOffToThirtySeconds, logoutEndsTheRetries, streamWithoutPositionStaysOpen, positionalArgumentsStillResume,
+    ...process.env.EVB_TEST_REAL_TIME ? [deadNetworkPathIsReplacedWithinNinetySeconds] : [], logsHaveNoSecrets];
 let passed = 0;
 
 process.on('SIGTERM', () => process.exit(1));
