@@ -88,7 +88,7 @@ async function openInWebKit(url, display, { findProgram, eventually, freePort, f
     process.on('exit', () => driver.kill());
     await eventually(() => command('GET', `http://127.0.0.1:${port}/status`));
 
-    const timeouts = { script: deadlineMs, implicit: deadlineMs };
+    const timeouts = { script: null, implicit: deadlineMs }; // a limit for scripts would use the page's setTimeout()
     const capabilities = { alwaysMatch: { acceptInsecureCerts: true, proxy: { proxyType: 'direct' }, timeouts } };
     const { sessionId } = await command('POST', `http://127.0.0.1:${port}/session`, { capabilities });
     const session = `http://127.0.0.1:${port}/session/${sessionId}`;
