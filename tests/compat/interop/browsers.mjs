@@ -98,7 +98,8 @@ async function kill(server, signal = 'SIGKILL') {
     await server.ended;
 }
 
-const startGateway = (options = ['--url', redisUrl]) => start(['evbus-gateway', '--listen', `127.0.0.1:${gatewayPort}`,
+/** @param {string[]} options */
+const startGateway = (...options) => start(['evbus-gateway', '--listen', `127.0.0.1:${gatewayPort}`, '--url', redisUrl,
     '--tokens', join(folder, 'tokens'), ...options], /listening on/);
 
 /** @param {number} tokenSeconds */
@@ -464,7 +465,7 @@ async function logoutEndsTheRetries() {
 
 // Its heartbeat is a comment, which a page cannot see.
 async function streamWithoutPositionStaysOpen() {
-    gateway = await startGateway([]);
+    gateway = await startGateway('--set', 'history.enabled=no');
     await clockPage.evaluate(`import('/follow.js').then(({ follow }) => follow('news', alert, alert))`);
     await waitFor(clockPage, 'countOpen()', 1);
     await clockPage.evaluate('advance(600000)');
