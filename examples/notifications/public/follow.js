@@ -87,15 +87,16 @@ async function stayConnected(open, stop) {
     async function connect() {
         current = new AbortController();
         const { signal } = current;
-        schedule(QUIET_MS + ANSWER_MS, retry); // the request for a token can hang too
 
+        schedule(ANSWER_MS, retry); // the request for a token can hang too
         const token = await fetchToken(signal);
         if (signal.aborted)
             return;
-        if (token)
-            open(token, { signal, retry, alive, unwatch });
-        else
-            retry();
+        if (!token)
+            return retry();
+
+        schedule(QUIET_MS + ANSWER_MS, retry);
+        open(token, { signal, retry, alive, unwatch });
     }
 
     if (stop?.aborted)

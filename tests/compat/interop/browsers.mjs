@@ -24,6 +24,7 @@ const SIGNING_KEY = randomBytes(32).toString('hex');
 const PUBLISH_TOKEN = randomBytes(32).toString('hex');
 const TEST_TOKEN = randomBytes(32).toString('hex');
 
+const programName = basename(process.argv[1]);
 const build = fileURLToPath(new URL('../..', import.meta.url));
 const example = fileURLToPath(new URL('.', import.meta.url)); // this file is copied beside the example's
 const folder = mkdtempSync(join(tmpdir(), 'evb-browsers-'));
@@ -164,7 +165,7 @@ const publishToAll = (text) => Object.keys(published).forEach((type) => publish(
 /** @param {string} url */
 async function openPage(url) {
     const freePort = () => sparePorts.pop() ?? assert.fail('no spare port is left');
-    browser ??= await launchers[basename(process.argv[1])]({ findProgram, eventually, freePort, folder, deadlineMs: DEADLINE_MS });
+    browser ??= await launchers[programName]({ findProgram, eventually, freePort, folder, deadlineMs: DEADLINE_MS });
     return browser.open(url);
 }
 
@@ -489,11 +490,12 @@ async function positionalArgumentsStillResume() {
     await clockPage.close();
 }
 
-// Here the browser must also give up its HTTP/2 connection, or the request for a token would hang too.
+// The browser must also give up its HTTP/2 connection, or the request for a token hangs too. WebKitGTK does not, and
+// a page cannot make it, so there the path dies behind nginx.
 async function deadNetworkPathIsReplacedWithinNinetySeconds() {
     const page = await openGuideAlone();
     const began = Date.now();
-    beforeNginx.silence();
+    (programName === 'browser_webkit' ? behindNginx : beforeNginx).silence();
     publish('user.1', 'on a dead path');
     await waitForAlice(page, ['on a dead path']);
     assert.ok(Date.now() - began < 90000, `it took ${Date.now() - began} ms`);
