@@ -284,6 +284,9 @@ const MANUAL_CLOCK = `{
     }
 }`;
 
+// Until each has received a message, which resets its backoff.
+const waitForNewConnections = () => waitFor(clockPage, 'connections.slice(-3).every(({ heardAt }) => heardAt > 0)', true);
+
 async function assertReceived(texts = published) {
     for (const { page, type } of users) {
         const expected = { [type]: ['load', ...texts[type]], news: ['load', ...texts.news] };
@@ -427,6 +430,7 @@ async function silentConnectionsAreReplaced() {
     assert.equal(await clockPage.evaluate('countOpen()'), 0);
     await clockPage.evaluate('advance(3000)');
     await waitForAlice(clockPage, ['in the silence']);
+    await waitForNewConnections();
 }
 
 async function retriesBackOffToThirtySeconds() {
@@ -441,7 +445,7 @@ async function retriesBackOffToThirtySeconds() {
     publish('user.1', 'after the retries');
     await clockPage.evaluate('advance(30000)');
     await waitForAlice(clockPage, ['in the silence', 'after the retries']);
-    await waitFor(clockPage, 'connections.slice(-3).every(({ heardAt }) => heardAt)', true);
+    await waitForNewConnections();
 
     await kill(gateway);
     await waitFor(clockPage, 'pendingDelays()', [3000, 3000, 3000]);
