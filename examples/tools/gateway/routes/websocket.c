@@ -200,8 +200,8 @@ static void subscribe_with_ids(struct client *client, enum topic_kind kind, cons
     const char *id = json_is_null(last_id) ? "" : json_string_value(last_id);
     if (kind == TOPIC_TASK)
         send_refusal(client, kind, name,
-                     "a task_id cannot resume: publish a type for each task, such as task.7, and "
-                     "subscribe to that pattern");
+                     "a task_id cannot resume: publish a task's progress to its user's type, and "
+                     "subscribe to that");
     else if (!id || (id[0] && !stream_is_id(id)))
         send_refusal(client, kind, name,
                      "lastEventId is invalid: send the last one that this subscription received, "
