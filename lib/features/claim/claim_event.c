@@ -2,6 +2,7 @@
 #include "features/claim/claim_event.h"
 #include "base/alloc.h"
 #include "base/clock.h"
+#include "bus/recover.h"
 #include "event/seen.h"
 #include "local/call.h"
 #include "local/follow_up.h"
@@ -213,9 +214,48 @@ static int drop_all(evbus_sub *sub, struct evb_node *gone)
     return n;
 }
 
+static void report_skipped(struct evb_claim_sub *claims, int64_t from_ms, int64_t to_ms)
+{
+    static const char why[] = "the events are older than claims last, so they may have been "
+                              "handled: set history.ttl or raise claim.ttl in this service";
+    evbus_sub *sub = claims->sub;
+    const struct evb_server_clock *clock = &evb_redis_recovery(&claims->part->redis)->clock;
+    bool is_owed = claims->expects_all || from_ms >= evb_server_clock_time_ms(clock, sub->created_ms);
+    if (!is_owed || from_ms < claims->skipped_ms)
+        return;
+    claims->skipped_ms = to_ms;
+    struct evb_gap gap = {EVB_LOSS_TRIMMED, why, from_ms, to_ms, -1, sub->entry->pattern};
+    evb_recover_gap(sub->keeper, &gap);
+}
+
+/* With an adopted history.ttl, the history has events whose claims may have expired. They are
+ * skipped as if the last barrier had trimmed them. Loop only. */
+static bool skip_if_outdated(struct evb_claim_sub *claims, const evbus_event *event)
+{
+    const struct evb_stream *stream = evb_redis_stream(&claims->part->redis);
+    int64_t ms = (int64_t)event->position.ms, oldest_ms = stream->facts.server_ms - claims->keep_ms;
+    if (ms >= oldest_ms || !evb_retention_is_adopted(&stream->retention, EVB_LIMIT_AGE))
+        return false;
+    report_skipped(claims, ms, oldest_ms);
+    pass(claims->sub, evb_seen_key(event));
+    return true;
+}
+
+void evb_claim_expect_all(const evbus_sub *sub)
+{
+    struct evb_claim_sub *claims = evb_claim_sub_of(sub);
+    if (claims)
+        claims->expects_all = true;
+}
+
 bool evb_claim_hold(evbus_sub *sub, evbus_event *event, unsigned how)
 {
     struct evb_claim_sub *claims = evb_claim_sub_of(sub);
+    if (how & EVB_FROM_HISTORY && skip_if_outdated(claims, event)) {
+        evbus_event_unref(event);
+        return true;
+    }
+
     struct evb_claim *claim = claim_new(claims, event, how);
     struct evb_node gone;
     int64_t size = event->size;

@@ -83,6 +83,8 @@ struct evb_claim_sub {
     int64_t returned_count; /* loop only: claims that are `returned` */
     struct evb_node settling[EVB_SETTLE_LISTS]; /* loop only */
     struct evb_key_batch batch;                 /* loop only */
+    bool expects_all;                               /* loop only: see evb_claim_expect_all() */
+    int64_t skipped_ms; /* loop only: the server's time up to which skipped events are reported */
     /* Loop only. `handling` limits the claims that are won. `asking` limits all in flight, and also
      * counts lost claims, so that a bus that loses most of them still keeps up. */
     struct evb_prefetch handling, asking;
@@ -109,6 +111,9 @@ extern const struct evb_stage evb_claim_stage;                         /* around
 void evb_claim_post(struct evb_claim_sub *claims); /* posts `job`, unless it is posted */
 
 /* Loop only. */
+/* The subscription, which need not have claim=, starts at a checkpoint, a position or from=all.
+ * Events that are too old to be claimed are then a gap even if they precede its creation. */
+void evb_claim_expect_all(const evbus_sub *sub);
 /* Makes it HELD until `until_ms`, and queues the event for the handler. False: no room or no
  * memory; it is HELD, but the handler does not get it. */
 bool evb_claim_hand_over(struct evb_claim *claim, int64_t until_ms);

@@ -683,7 +683,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name)
     evb_prefetch_init(&claims->handling, workers > AHEAD / 2 ? 2 * workers : AHEAD,
                       EVB_PREFETCH_MOST, INT64_MAX);
     claims->asking = claims->handling;
-    claims->keep_ms = evb_max(ttl_ms, history_ms);
+    claims->keep_ms = evb_max(ttl_ms, history_ms); /* never adopted: nothing trims claims */
     evb_claims_put_prefix(&prefix, part);
     evb_buf_printf(&prefix, "%s:", name);
     claims->prefix = evb_buf_take(&prefix);

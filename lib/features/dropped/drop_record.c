@@ -106,7 +106,7 @@ static void send_notes(struct notes *notes)
     struct evb_redis *redis = &notes->part->redis;
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_STATE));
-    EVB_WORDS(&args.values, EVB_NUMBER(evb_redis_stream(redis)->set.ttl_ms));
+    EVB_WORDS(&args.values, EVB_NUMBER(evb_redis_stream(redis)->retention.limit[EVB_LIMIT_AGE]));
     pthread_mutex_lock(&notes->lock);
     int64_t now_ms = evb_clock_mono_ms();
     for (int i = 0; i < notes->lost.count; i++) {

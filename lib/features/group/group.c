@@ -142,7 +142,8 @@ static struct evb_groups *groups_new(struct evb_partition *part)
     all->wire.ttl_ms = evb_config_number(bus->config, EVB_CFG_GROUP_TTL);
     if (all->wire.ttl_ms == 0) /* off; older buses need a time in the registry: a century */
         all->wire.ttl_ms = INT64_C(36500) * 86400000;
-    all->wire.adopts_ttl = evb_group_adopts(bus, EVB_CFG_GROUP_TTL);
+    const char *default_mark = evb_group_is_guest(bus) ? "?" : ">";
+    all->wire.ttl_mark = evb_config_is_set(bus->config, EVB_CFG_GROUP_TTL) ? "" : default_mark;
     all->wire.beat_ms = evb_redis_settings(redis)->ping_interval_ms;
     all->wire.max_data = bus->max_data;
     all->wire.control = evb_redis_groups(redis)->control;

@@ -51,7 +51,8 @@ static struct store *store_of(const struct evb_partition *part)
 /* ---- retention ---- */
 
 /* Unless it is set, a limit is at least the history's, which used to apply to dead letters. "?"
- * makes it yield to the limit that the store has. */
+ * makes it yield to the limit that the store has, and ">" only to a larger one. Each letter has
+ * its own expiry, which a default cannot shorten. */
 static void add_limit(struct evb_words *words, struct evb_partition *part, enum evb_cfg id,
                       bool yields)
 {
@@ -63,7 +64,8 @@ static void add_limit(struct evb_words *words, struct evb_partition *part, enum 
     if (!given && history > limit)
         limit = history;
     yields = yields || (!given && evb_redis_stream(&part->redis)->set.role != EVB_ROLE_SERVICE);
-    evb_words_printf(words, "%s%" PRId64, yields ? "?" : "", is_ttl ? limit : limit / part->count);
+    const char *mark = yields ? "?" : given || is_ttl ? "" : ">";
+    evb_words_printf(words, "%s%" PRId64, mark, is_ttl ? limit : limit / part->count);
 }
 
 static void report_drops(struct evbus *bus, int64_t more, bool now)

@@ -14,11 +14,11 @@ enum {
 struct evb_group_wire { /* a bus's; borrowed texts */
     struct evb_stream *stream;
     const char *control, *consumer;
-    char *bell;      /* owned: a stream that wakes this bus's reader alone */
-    int64_t ttl_ms;  /* of a group without members */
-    bool adopts_ttl; /* see evb_group_adopts() */
-    int64_t beat_ms; /* members announce themselves so often */
-    size_t max_data; /* most bytes of data that this bus takes */
+    char *bell;           /* owned: a stream that wakes this bus's reader alone */
+    int64_t ttl_ms;       /* of a group without members */
+    const char *ttl_mark; /* precedes it in join.lua; "": it is set explicitly */
+    int64_t beat_ms;      /* members announce themselves so often */
+    size_t max_data;      /* most bytes of data that this bus takes */
 
     int64_t bell_retry_ms; /* monotonic: reads leave out a lost bell until then; 0: they use it */
 };

@@ -53,39 +53,27 @@ static void write_losses(const struct evbus *bus, struct evb_buf *out)
     evb_buf_char(out, '}');
 }
 
-struct unit {
-    int64_t size; /* the last one of a table has 1 */
-    const char *name;
-};
-
-/* In the largest unit that divides the value, so that equal values are equal texts. A guest
- * applies only the limits that were set explicitly. */
+/* A guest applies only the limits that were set explicitly. */
 static void write_retention(const struct evbus *bus, struct evb_buf *out)
 {
-    static const struct unit times[] = {{3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
-    static const struct unit sizes[] = {
-        {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}, {1, ""}};
-    static const struct unit counts[] = {{1, ""}};
-    static const struct {
-        enum evb_cfg id;
-        const struct unit *units;
-    } settings[] = {{EVB_CFG_HISTORY_TTL, times},
-                    {EVB_CFG_HISTORY_MAX_EVENTS, counts},
-                    {EVB_CFG_HISTORY_MAX_BYTES, sizes}};
-    bool service = evb_config_number(bus->config, EVB_CFG_BUS_ROLE) == EVB_ROLE_SERVICE;
-    char text[32];
+    const struct evb_retention *retention = &evb_redis_stream(&bus->partition->redis)->retention;
+    char text[EVB_LIMIT_TEXT];
+    bool adopts = false;
     evb_json_begin(out, "retention", '{');
-    for (size_t i = 0; bus->keeps_history && i < EVB_COUNT(settings); i++) {
-        const struct unit *unit = settings[i].units;
-        int64_t value = evb_config_number(bus->config, settings[i].id);
-        if (!service && !evb_config_is_set(bus->config, settings[i].id))
-            continue;
-        while (value % unit->size != 0)
-            unit++;
-        snprintf(text, sizeof text, "%lld%s", (long long)(value / unit->size), unit->name);
-        evb_json_text(out, evbus_config_key((int)settings[i].id), text);
+    for (int i = 0; bus->keeps_history && i < EVB_LIMITS; i++) {
+        adopts = adopts || evb_retention_is_adopted(retention, i);
+        if (evb_retention_is_firm(retention, i))
+            evb_json_text(out, evb_limit_name(i), evb_retention_text(retention, i, text));
     }
     evb_buf_char(out, '}');
+    if (!adopts)
+        return;
+
+    evb_json_begin(out, "retention_adopted", '[');
+    for (int i = 0; i < EVB_LIMITS; i++)
+        if (evb_retention_is_adopted(retention, i))
+            evb_json_text(out, NULL, evb_limit_name(i));
+    evb_buf_char(out, ']');
 }
 
 /* ---- published types ---- */

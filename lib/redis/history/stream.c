@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "config/config.h"
 #include "redis/outbox/outbox.h"
 #include <evbus.h>
@@ -14,6 +15,7 @@
 
 enum { DAY_MS = 86400000 };
 enum { BLOCKED_MS = 1000 }; /* refused events are sent again several times within this time */
+enum { RENEW_LIMITS_MS = 60000 };
 enum { GUEST_IDLE_MS = DAY_MS / 2 }; /* guest.lua takes a longer expiry for a service's */
 
 /* The last argument of send_barrier.lua and read.lua; a service leaves it out. */
@@ -42,6 +44,12 @@ static const struct {
     [EVB_KEY_CHECKPOINTS] = {"history", ":checkpoints"},
 };
 
+/* The lifetime of a service's keys. */
+static int64_t lifetime_for(int64_t ttl_ms)
+{
+    return evb_max(ttl_ms < INT64_MAX / 2 ? ttl_ms * 2 : ttl_ms, DAY_MS);
+}
+
 int evb_stream_init(struct evb_stream *stream, const struct evb_stream_settings *settings,
                     struct evb_log *log)
 {
@@ -50,16 +58,16 @@ int evb_stream_init(struct evb_stream *stream, const struct evb_stream_settings 
     if (!settings->tag)
         stream->set.tag = "0";
     stream->log = log;
+    const struct evb_own_limit own[EVB_LIMITS] = {{settings->ttl_ms, settings->ttl_given},
+                                                  {settings->max_events, settings->events_given},
+                                                  {settings->max_bytes, settings->bytes_given}};
+    evb_retention_init(&stream->retention, own, settings->role == EVB_ROLE_SERVICE,
+                       settings->partitions ? settings->partitions : 1);
     if (!settings->key_prefix) /* without Redis */
         return 0;
     evb_scripts_init(&stream->scripts, settings->sharded);
-    int64_t twice = settings->ttl_ms < INT64_MAX / 2 ? settings->ttl_ms * 2 : settings->ttl_ms;
-    stream->idle_ms = twice > DAY_MS ? twice : DAY_MS;
-    if (settings->role != EVB_ROLE_SERVICE) {
-        stream->idle_ms = settings->ttl_ms > GUEST_IDLE_MS ? settings->ttl_ms : GUEST_IDLE_MS;
-        if (!settings->ttl_given) /* it does not trim by age */
-            stream->set.ttl_ms = INT64_MAX;
-    }
+    stream->idle_ms = settings->role == EVB_ROLE_SERVICE ? lifetime_for(settings->ttl_ms)
+                                                         : evb_max(settings->ttl_ms, GUEST_IDLE_MS);
     for (size_t i = 0; i < EVB_STREAM_KEYS; i++) {
         struct evb_buf key;
         evb_buf_init(&key);
@@ -194,13 +202,34 @@ static void put_limit(struct evb_words *words, int64_t limit, bool firm)
         evb_words_bytes(words, text, (size_t)snprintf(text, sizeof text, "?%" PRId64, limit));
 }
 
+/* The history's keys follow an adopted history.ttl. The mark does not, because no size limit
+ * covers the marks of ended processes. Only a call that finds no mark sets the keys' lifetime. */
+static void put_lifetime(const struct evb_stream *stream, struct evb_words *words, bool own,
+                         bool may_lack_mark)
+{
+    const struct evb_retention *retention = &stream->retention;
+    if (may_lack_mark && own && evb_retention_is_adopted(retention, EVB_LIMIT_AGE))
+        evb_words_printf(words, ">%" PRId64 " %" PRId64, stream->idle_ms,
+                         lifetime_for(retention->limit[EVB_LIMIT_AGE]));
+    else
+        put_limit(words, stream->idle_ms, own && retention->is_service);
+}
+
+/* While Redis is full, an adopted size yields to the bus's own. */
+static void put_sizes(const struct evb_stream *stream, struct evb_words *words, bool own)
+{
+    const struct evb_retention *retention = &stream->retention;
+    const int64_t *sizes = atomic_load_explicit(&stream->full, memory_order_relaxed)
+                               ? retention->own_share
+                               : retention->share;
+    for (int i = EVB_LIMIT_EVENTS; i <= EVB_LIMIT_BYTES; i++)
+        put_limit(words, sizes[i], own && evb_retention_is_firm(retention, i));
+}
+
 void evb_stream_put_retention(const struct evb_stream *stream, struct evb_words *words, bool own)
 {
-    const struct evb_stream_settings *set = &stream->set;
-    bool is_service = own && set->role == EVB_ROLE_SERVICE;
-    put_limit(words, stream->idle_ms, is_service);
-    put_limit(words, set->max_events, is_service || (own && set->events_given));
-    put_limit(words, set->max_bytes, is_service || (own && set->bytes_given));
+    put_lifetime(stream, words, own, true);
+    put_sizes(stream, words, own);
 }
 
 void evb_stream_speak_for(struct evb_stream *stream, const char *node)
@@ -306,13 +335,16 @@ void evb_stream_append(struct evb_stream *stream, struct evb_link *link,
     else
         EVB_WORDS(values, EVB_NUMBER((int64_t)told));
     values->encoded.failed |= matches->failed;
-    evb_stream_put_retention(stream, values, true);
+    put_lifetime(stream, values, true, stream->alone || !stream->sent_seq);
+    put_sizes(stream, values, true);
     for (size_t i = 0; i < count; i += items[i]->bundle) {
         call.messages++;
         add_tags(stream, &call, items[i]);
     }
     if (items[0]->overdraws)
         evb_words_printf(&call.tags, "1 awaited %" PRId64, stream->set.allowance_bytes);
+    if (call.tags.count && atomic_load(&stream->full) && evb_stream_is_on(stream))
+        EVB_WORDS(&call.tags, "1 trimming");
     if (call.tags.count)
         EVB_WORDS(&call.tags, EVB_NUMBER((int64_t)call.messages));
     send_call(stream, link, &call, items, count);
@@ -388,21 +420,41 @@ const char *evb_stream_cause(const struct evb_stream *stream, const char *error,
 
 /* ---- fences ---- */
 
-bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const char *channel,
-                      const char *text, evb_ask_fn fn, void *user)
+bool evb_stream_limits_are_due(const struct evb_stream *stream)
 {
+    return stream->retention.is_service && evb_stream_is_on(stream) &&
+           evb_clock_mono_ms() - stream->asked_ms >= RENEW_LIMITS_MS;
+}
+
+/* The script cannot always see that Redis is full: it may run while events are refused. */
+static void put_settings(const struct evb_stream *stream, struct evb_words *words, bool trims)
+{
+    const struct evb_own_limit *own = stream->retention.own;
+    evb_words_printf(words, "%s%" PRId64 " %s%" PRId64 " %s%" PRId64, own[0].is_set ? "" : "?",
+                     own[0].value, own[1].is_set ? "" : "?", own[1].value, own[2].is_set ? "" : "?",
+                     own[2].value);
+    if (evb_stream_is_blocked(stream))
+        EVB_WORDS(words, "full");
+    else if (!trims)
+        EVB_WORDS(words, "keep");
+}
+
+bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const char *channel,
+                      const char *text, bool trims, evb_ask_fn fn, void *user)
+{
+    const struct evb_retention *retention = &stream->retention;
     const char *role = roles[stream->set.role];
     stream->asked_ms = evb_clock_mono_ms();
     stream->unstored_sent = stream->unstored_ms != 0;
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, stream->keys[EVB_KEY_STREAM], stream->keys[EVB_KEY_STATE],
               stream->keys[EVB_KEY_LATEST]);
-    EVB_WORDS(&args.values, channel, text, EVB_NUMBER(stream->set.ttl_ms),
-              EVB_NUMBER(stream->idle_ms));
-    if (role || stream->unstored_sent)
-        EVB_WORDS(&args.values, role ? role : "");
-    if (stream->unstored_sent)
-        EVB_WORDS(&args.values, EVB_NUMBER(stream->asked_ms - stream->unstored_ms));
+    EVB_WORDS(&args.values, channel, text,
+              EVB_NUMBER(role ? retention->limit[EVB_LIMIT_AGE] : stream->set.ttl_ms),
+              EVB_NUMBER(stream->idle_ms), role ? role : "",
+              stream->unstored_sent ? EVB_NUMBER(stream->asked_ms - stream->unstored_ms) : "");
+    if (!role)
+        put_settings(stream, &args.values, trims);
     return evb_asks_run(asks, EVB_SCRIPT_FENCE, &args, fn, user);
 }
 
@@ -429,11 +481,11 @@ static struct evb_unstored read_unstored(const char *text)
 }
 
 /* {receivers or text, epoch, last, first or "", length, server's time, begun, gone[, full[,
- * unstored[, dropped]]]} */
+ * unstored[, dropped[, the three limits]]]]} */
 static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *reply)
 {
     struct evb_reply **item = reply->item;
-    if (!evb_reply_fits(reply, "[:+++:::+|:+:]") && !evb_reply_fits(reply, "[++++:::+|:+:]"))
+    if (!evb_reply_fits(reply, "[:+++:::+|:+::::]") && !evb_reply_fits(reply, "[++++:::+|:+::::]"))
         return false;
     bool full = reply->count > 8 && item[8]->integer == 1;
     if ((reply->count == 9 && !full) || item[1]->length >= sizeof facts->epoch)
@@ -443,7 +495,7 @@ static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *r
     facts->full = full;
     if (reply->count >= 10)
         facts->unstored = read_unstored(item[9]->text);
-    if (reply->count == 11)
+    if (reply->count >= 11)
         facts->dropped_ms = item[10]->integer;
     facts->length = item[4]->integer;
     facts->server_ms = item[5]->integer;
@@ -452,6 +504,15 @@ static bool read_facts(struct evb_stream_facts *facts, const struct evb_reply *r
            evb_position_read(item[7]->text, item[7]->length, &facts->gone) &&
            (item[3]->length == 0 ||
             evb_position_read(item[3]->text, item[3]->length, &facts->first));
+}
+
+static void adopt_limits(struct evb_stream *stream, const struct evb_reply *reply)
+{
+    enum { FIRST_LIMIT = 11 };
+    int64_t recorded[EVB_LIMITS] = {0};
+    for (int i = 0; reply->count == FIRST_LIMIT + EVB_LIMITS && i < EVB_LIMITS; i++)
+        recorded[i] = reply->item[FIRST_LIMIT + i]->integer;
+    evb_retention_adopt(&stream->retention, recorded, stream->set.is_first ? stream->log : NULL);
 }
 
 int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
@@ -469,6 +530,7 @@ int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
     if (!read_facts(&stream->facts, reply))
         return EVBUS_EPARSE;
     stream->facts.asked_ms = stream->asked_ms;
+    adopt_limits(stream, reply);
     if (!follows_denial) /* else it was sent with EVAL, and EVALSHA may still be denied */
         stream->fence_denied_ms = 0;
     if (stream->unstored_sent)

@@ -11,6 +11,7 @@
 #include "event/position.h"
 #include "redis/conn/asks.h"
 #include "redis/conn/fault.h"
+#include "redis/history/retention.h"
 #include "redis/outbox/item.h"
 #include "redis/conn/script.h"
 #include <stdatomic.h>
@@ -33,7 +34,9 @@ struct evb_stream_settings {       /* borrowed texts live as long as the shard *
     bool bundles;                  /* events that can go as one message do (publish.coalesce) */
     const char *key_prefix, *node; /* key_prefix NULL: without Redis, no keys */
     const char *tag;               /* of its keys, which lie in one slot of a Cluster; NULL: "0" */
-    int64_t ttl_ms, max_events, max_bytes;
+    int partitions;                /* of the bus; 0 counts as 1 */
+    bool is_first;                 /* of those: it logs what concerns them all */
+    int64_t ttl_ms, max_events, max_bytes;     /* as configured: see `retention` */
     int64_t lease_ms;                          /* lease.ttl, which pages must not endanger */
     int64_t dedup_ms;                          /* publish.dedup */
     int64_t allowance_bytes;                   /* outbox.bytes: see append_overdraft.lua */
@@ -93,7 +96,7 @@ struct evb_stream {
     char *keys[EVB_STREAM_KEYS]; /* owned */
     struct evb_fault *fault;     /* borrowed: why it is lacking; NULL: nobody asks */
     const void **sole_reader;    /* borrowed, shared by the partitions: see reader.c */
-    int64_t idle_ms;             /* a key that nobody touches lives so long */
+    int64_t idle_ms;             /* the lifetime of its own keys, such as its mark */
 
     _Atomic int state; /* EVB_STREAM_*; read by any thread */
     atomic_bool full;  /* Redis is at maxmemory; read by any thread */
@@ -115,6 +118,7 @@ struct evb_stream {
     int64_t call_denied_ms, fence_denied_ms; /* monotonic: since when; 0: they run */
 
     /* loop only, across connections */
+    struct evb_retention retention;
     int64_t appended_ms; /* monotonic: when a call last succeeded; 0: never */
     int64_t moved_ms;    /* the server's time when it replaced another server; 0: it is the first */
     int64_t unstored_ms; /* monotonic: of this bus's first event that no fence has reported */
@@ -165,9 +169,12 @@ const char *evb_stream_cause(const struct evb_stream *stream, const char *error,
 bool evb_stream_undeclared(struct evb_stream *stream);
 void evb_stream_appended(struct evb_stream *stream); /* its reply: a result for each */
 
-/* A fence on the channel. False: the link is not up. */
+/* A bus whose heartbeats have no barrier must still renew its limits in Redis, and learn those of
+ * other services. True: it is time for that. */
+bool evb_stream_limits_are_due(const struct evb_stream *stream);
+/* A fence on the channel. Without `trims`, a service removes nothing. False: the link is not up. */
 bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const char *channel,
-                      const char *text, evb_ask_fn fn, void *user);
+                      const char *text, bool trims, evb_ask_fn fn, void *user);
 /* Takes the facts from its reply. 0: its first item is what PUBLISH returned. Else EVBUS_EPARSE,
  * EVBUS_EAWAY (retry later) or EVBUS_ENOTSUP (it lacks the history now: send a plain fence). */
 int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply);

@@ -364,6 +364,24 @@ static void expect_tool(const char *script, int status, const char *const texts[
 #define EXPECT_TOOL(script, status, ...)                                                           \
     expect_tool(script, status, (const char *const[]){__VA_ARGS__, NULL})
 
+START_TEST(doctor_shows_recorded_limits)
+{
+    server = server_start(NULL);
+    evbus *audit = SERVICE("audit", "history.ttl", "8d", "history.max.bytes", "1GiB", NULL),
+          *mail = SERVICE("mail", NULL);
+    EXPECT_TOOL("\"$@\" doctor -W 60s --json", 0, "history.ttl=192h is recorded until 2",
+                "history.max.bytes=1GiB is recorded until 2",
+                "UTC, for services that do not set it", "the same in the 2 services");
+    EXPECT_TOOL("\"$@\" doctor -W 60s --json | grep -c 'no connected service'", 1, "0");
+    must_close(audit);
+    server_command(server, "CONFIG SET maxmemory 512mb");
+    EXPECT_TOOL("\"$@\" doctor -W 60s --json", 0, "UTC, but no connected service sets it",
+                "Set history.ttl in a service", "the history alone may take 1024 MiB");
+    bus_end(mail);
+    server_free(server);
+}
+END_TEST
+
 START_TEST(tool_shows_losses_leaders_and_retention)
 {
     server = server_start(NULL);
@@ -389,8 +407,8 @@ START_TEST(tool_shows_losses_leaders_and_retention)
     EXPECT_TOOL("\"$@\" services -W 60s --wait 60s --interval 1h | head -n 1", 0, "NAME NODE");
     EXPECT_TOOL("\"$@\" doctor -W 60s", 0, "the same in the 2 services");
     evbus *audit = SERVICE("audit", "history.ttl", "7d", NULL);
-    EXPECT_TOOL("\"$@\" doctor -W 60s --json", 0,
-                "disagree on history.ttl (168h in audit, 1h in mail and 1 more)");
+    EXPECT_TOOL("\"$@\" doctor -W 60s --json", 0, "disagree on history.ttl (168h in audit",
+                ", 1h in ");
     evbus *off = SERVICE("off", "status.enabled", "no", NULL);
     EXPECT_TOOL("\"$@\" services -W 60s --wait 60s off", 1, "has answered, but it may be among");
     bus_end(off);
@@ -453,6 +471,7 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, refused_status_channel_does_not_degrade, 60);
     suite_add(suite, NULL, simultaneous_requesters_get_complete_lists, 60);
     suite_add(suite, NULL, tool_shows_losses_leaders_and_retention, 60);
+    suite_add(suite, NULL, doctor_shows_recorded_limits, 60);
     suite_add(suite, NULL, tool_lists_200_buses, 60);
     suite_add_realtime(suite, NULL, tool_lists_200_buses_within_2_seconds, 60);
     /* In these, the wait must expire, and only after everybody else has answered. */

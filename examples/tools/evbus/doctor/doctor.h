@@ -39,6 +39,13 @@ struct doctor_place {
 
 enum { DOCTOR_VARIABLE = 256 };
 
+enum { DOCTOR_TTL, DOCTOR_MAX_EVENTS, DOCTOR_MAX_BYTES, DOCTOR_LIMITS };
+
+struct doctor_record { /* a limit of the history that a service has set, as Redis has recorded it */
+    long long value;   /* 0: there is none above the default */
+    long long end_ms;  /* Unix time of the server */
+};
+
 struct doctor {
     struct cli *cli;
     json_t *settings;       /* owned: key to value; passwords are masked */
@@ -53,6 +60,7 @@ struct doctor {
     char tls_remedy[DOCTOR_VARIABLE + 64]; /* how to turn TLS off */
     char user_override[DOCTOR_VARIABLE];   /* the source of a URL that outranks a file's user */
     bool has_window;                       /* failover.window is set explicitly */
+    struct doctor_record records[DOCTOR_LIMITS];
 
     /* the server that is being checked */
     struct wire wire;
@@ -124,7 +132,10 @@ bool doctor_config(struct doctor *doctor, const char *name, char *out, size_t ro
 void doctor_say_unchecked(struct doctor *doctor, const char *check, const char *name,
                           const char *wanted);
 
-/* Asks the running services for their retention settings. The bus is connected. */
+/* Sets doctor->records, if the server that is being checked has the history. */
+void doctor_read_records(struct doctor *doctor);
+/* Compares the running services' retention settings with each other and with those records. The
+ * bus is connected. */
 void doctor_retention(struct doctor *doctor);
 
 /* Asks the Sentinels for the master. False: none names one. */

@@ -137,6 +137,8 @@ static void check_memory(struct doctor *doctor)
     char policy[32], limit[32];
     bool history = doctor_is_on(doctor, "history.enabled");
     long long wanted = history ? doctor_bytes(doctor, "history.max.bytes") : 0;
+    if (doctor->records[DOCTOR_MAX_BYTES].value > wanted)
+        wanted = doctor->records[DOCTOR_MAX_BYTES].value;
     bool is_full = check_usage(doctor, wanted);
     if (!read_either(doctor, "maxmemory-policy", "maxmemory_policy", policy, sizeof policy) ||
         !read_either(doctor, "maxmemory", "maxmemory", limit, sizeof limit)) {
@@ -361,6 +363,7 @@ void doctor_health(struct doctor *doctor)
     check_request_limit(doctor, "proto-max-bulk-len");
     check_request_limit(doctor, "client-query-buffer-limit");
     check_buffer(doctor);
+    doctor_read_records(doctor);
     check_memory(doctor);
     doctor_replicas(doctor);
     check_persistence(doctor);

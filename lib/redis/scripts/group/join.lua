@@ -18,7 +18,7 @@
 --        evict keys and this is the bus's first call or "", the gap of backfill.lua or "", the remainder of a paced
 --        copy (uncopied.lua) or 0, its retention_used() or 0}
 --
--- A guest puts "?" before a lifetime that is only its default.
+-- Before a lifetime that is only its default, a guest puts "?" and a service ">".
 --
 -- A group's stream is <registry>:<group>:<channel>, with one Redis consumer group, evbus (EVB_GROUP). Its entries have
 -- e (the envelope) and, after a redelivery, a (deliveries) and d (how many of these are in doubt, see tried.lua).
@@ -55,14 +55,13 @@ if refusal then return refusal end
 --@include group/includes/purge_mark.lua
 local paused, limit, missed, lost, removed, ttl, begun = fields_of_group(name, channel)
 
--- A guest's default yields to the stored group.ttl. Earlier releases store none, so the end is never brought forward.
+-- A default never brings the end forward. A guest's also yields to the stored group.ttl, which earlier releases lack.
 local function end_of_group(till)
-  if tonumber(lifetime) then
-    redis.call('HSET', registry, ttl, lifetime)
-    return now + lifetime
-  end
-  local stored = redis.call('HGET', registry, ttl) or string.sub(lifetime, 2)
-  return math.max(tonumber(till or 0), now + stored, now + bell_ttl)
+  local mark, own = string.match(lifetime, '^(%D?)(%d+)$')
+  local earliest = mark ~= '' and tonumber(till) or 0
+  if mark == '?' then return math.max(earliest, now + (redis.call('HGET', registry, ttl) or own), now + bell_ttl) end
+  redis.call('HSET', registry, ttl, own)
+  return math.max(earliest, now + own)
 end
 
 -- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.

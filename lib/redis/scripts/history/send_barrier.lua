@@ -2,18 +2,22 @@
 --
 -- KEYS   stream, state, latest of each channel
 -- ARGV   channel, message, retention (ms), time to live of idle keys (ms), optional bus.role ("" is a service),
---        optional age (ms) of the first event that the caller published without storing it
+--        optional age (ms) of the first event that the caller published without storing it, or "". A service adds its
+--        settings (limits.lua), and optionally "full" if Redis has just refused its events for lack of memory, or
+--        "keep" if the call must not remove anything
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1 (no stream),
 --        server's time (ms), entries before this stream was made, position of the newest entry that was trimmed:
 --        its time may be that of the next entry}, a ninth item, 1, if Redis is at maxmemory, a tenth if the state
---        has `unstored`, and an eleventh with the newest stamp in `dropped` (record_drops.lua)
+--        has `unstored`, and an eleventh with the newest stamp in `dropped` (record_drops.lua). If the state has
+--        `limits`, a service gets all these items, and then the limits of age, events and bytes that apply to it
 --
 -- For an observer it writes nothing, and the epoch is "" until another bus has set it. Two more roles change nothing,
 -- and reply 1 or an error: "probe" checks whether the user may keep the history, and "probe-script" only whether it
 -- may run scripts. Both get the other keys of append.lua too, which Redis checks before the script runs.
 
 local stream, state, latest, note = KEYS[1], KEYS[2], KEYS[3], nil
-local channel, message, retention, key_ttl, role, unstored_age = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
+local channel, message, retention, key_ttl, role = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
+local unstored_age, settings, mode = tonumber(ARGV[6]), ARGV[7], ARGV[8]
 if role == 'probe-script' then return 1 end
 
 -- Most writes below ignore errors, so a missing permission would go unnoticed there.
@@ -30,6 +34,7 @@ if refusal then return refusal end
 --@include history/includes/newest.lua
 --@include history/includes/oldest.lua
 --@include history/includes/guest.lua
+--@include history/includes/limits.lua
 --@include history/includes/type_index.lua
 --@include includes/oom.lua
 local read_only = role == 'observer'
@@ -87,6 +92,19 @@ local function trim_by_age()
   return expired[1]
 end
 
+-- Records a service's limits, and returns those that apply to it.
+local function adopt_limits(stored)
+  local limits, record = shared_limits(settings, stored)
+  if record then write('HSET', state, 'limits', record) end
+  retention, key_ttl = mode == 'keep' and math.huge or limits[1], whole(math.max(tonumber(key_ttl), 2 * limits[1]))
+  return limits
+end
+
+-- In a full Redis, each call gives up the oldest eighth of the history's time, until the caller's own limit applies.
+local function shorten_retention(first)
+  retention = math.max(tonumber(ARGV[3]), math.min(retention, math.floor((now - time_of(first)) * 7 / 8)))
+end
+
 local function keep_alive()
   for _, key in ipairs(KEYS) do write('PEXPIRE', key, key_ttl) end
 end
@@ -94,13 +112,16 @@ end
 if role == 'probe' then return probe() end
 local renew_keys = role == 'guest' and select(2, as_guest(key_ttl)) or keep_alive
 local is_full = set_epoch()
-local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored', 'dropped')
+local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored', 'dropped', 'limits')
+local stored_limits = row[8]
+local limits = settings and adopt_limits(stored_limits)
 local epoch, last, gone, cursor = row[1] or '', newest(stream, row[2]), row[3] or '0-0', row[5] or '0'
 note = row[4]
 if last ~= (row[2] or '0-0') then write('HSET', state, 'last', last) end
 local dropped = newest_drop(row[7])
 local unstored = update_unstored(row[6], last) or dropped and ''
 local first, length, begun = oldest(number_of(last), read_only)
+if limits and first ~= '' and (is_full or mode == 'full') then shorten_retention(first) end
 if not read_only and first ~= '' and time_of(first) < now - retention then
   gone = trim_by_age() or gone
   first, length, begun = oldest(number_of(last))
@@ -110,5 +131,10 @@ if number_of(gone) ~= trimmed then gone = whole(time_of(first) or time_of(last))
 if not read_only then prune_latest(cursor, first) end
 renew_keys()
 local receivers = redis.pcall(publish, channel, message)
-return {type(receivers) == 'table' and receivers.err or receivers, epoch, last, first, length, now, begun, gone,
+local heard = type(receivers) == 'table' and receivers.err or receivers
+if limits and stored_limits then
+  return {heard, epoch, last, first, length, now, begun, gone, is_full and 1 or 0, unstored or '', dropped or 0,
+          unpack(limits)}
+end
+return {heard, epoch, last, first, length, now, begun, gone,
         is_full and 1 or unstored and 0 or nil, unstored or nil, dropped}

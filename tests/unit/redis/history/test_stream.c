@@ -162,6 +162,32 @@ static const struct {
     {NULL, "a;s5.6;s1-7;s1-3;i5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
 };
 
+static void expect_retention(const char *expected)
+{
+    struct evb_words words = {0};
+    evb_stream_put_retention(&stream, &words, true);
+    char *text = evb_buf_take(&words.encoded);
+    ck_assert_str_eq(text, expected);
+    evb_free(text);
+}
+
+START_TEST(adopted_sizes_apply_unless_redis_is_full)
+{
+    static const char own[] = "$8\r\n86400000\r\n$4\r\n5000\r\n$5\r\n70000\r\n";
+    static const char adopted[] = "$8\r\n86400000\r\n$4\r\n6000\r\n$5\r\n90000\r\n";
+    begin(true);
+    ck_assert_int_eq(evb_stream_fenced(&stream, array_of(GOOD ";i0;s;i0;i1;i6000;i90000")), 0);
+    expect_retention(adopted);
+    evb_stream_set_full(&stream, true);
+    expect_retention(own);
+    evb_stream_set_full(&stream, false);
+    expect_retention(adopted);
+    ck_assert_int_eq(evb_stream_fenced(&stream, array_of(GOOD)), 0);
+    expect_retention(own);
+    end();
+}
+END_TEST
+
 START_TEST(answers_to_a_fence)
 {
     begin(true);
@@ -223,7 +249,7 @@ START_TEST(calls)
     ck_assert_str_eq(
         keeper_last(keeper, KEEPER_FENCE),
         "EVALSHA 3 evbus:history:{0} evbus:history:{0}:state evbus:history:{0}:latest " INBOX
-        " fence:1 3600000 86400000");
+        " fence:1 3600000 86400000   ?3600000 ?5000 ?70000");
     keep(1, 3);
     char third[] = "a3 ";
     await_story(third);
@@ -397,6 +423,7 @@ int main(void)
     tcase_add_test(alone, states);
     tcase_add_test(alone, not_wanted);
     tcase_add_test(alone, facts);
+    tcase_add_test(alone, adopted_sizes_apply_unless_redis_is_full);
     tcase_add_loop_test(alone, answers_to_a_fence, 0, (int)EVB_COUNT(fences));
     tcase_add_loop_test(alone, refused, 0, (int)EVB_COUNT(refusals));
     suite_add_tcase(suite, tests);

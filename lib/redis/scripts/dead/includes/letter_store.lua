@@ -13,9 +13,12 @@ local function count(field, more)
   if sum > 0 then redis.call('HSET', totals, field, whole(sum)) else redis.pcall('HDEL', totals, field) end
 end
 
--- Saves and returns a setting. A value after "?" applies only if none is saved.
+-- Saves and returns a setting. A value after "?" applies only if none is saved. One after ">" yields to a larger one
+-- while the store has letters.
 local function setting(field, given)
-  local value = tonumber(given) or total(field) or tonumber(string.sub(given, 2))
+  local mark, own = string.match(given, '^(%D?)(%d+)$')
+  local value = mark == '?' and total(field) or tonumber(own)
+  if mark == '>' and total('bytes') then value = math.max(value, total(field) or 0) end
   redis.call('HSET', totals, field, whole(value))
   return value
 end

@@ -12,10 +12,11 @@
 --                        No backlog limit refuses it
 --   ordered@KEY          that group is a pattern group, and this is its line (line.lua)
 --
--- Two tags of the first message apply to the whole call:
+-- Three tags of the first message apply to the whole call:
 --
 --   awaited BYTES        inputs wait for these events, which may exceed maxmemory by BYTES (append_overdraft.lua)
 --   released             they are scheduled events that have become due
+--   trimming             the caller has the history, and trims it at maxmemory even if it stores none of these events
 --
 -- read_tags() returns a table, the number of events, and whether any is to be stored. The table has the tags of
 -- each message that has some (NAME -> VALUE and NAME_key -> KEY), and
