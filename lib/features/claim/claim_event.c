@@ -220,7 +220,8 @@ static void report_skipped(struct evb_claim_sub *claims, int64_t from_ms, int64_
                               "handled: set history.ttl or raise claim.ttl in this service";
     evbus_sub *sub = claims->sub;
     const struct evb_server_clock *clock = &evb_redis_recovery(&claims->part->redis)->clock;
-    bool is_owed = claims->expects_all || from_ms >= evb_server_clock_time_ms(clock, sub->created_ms);
+    bool is_owed =
+        claims->expects_all || from_ms >= evb_server_clock_time_ms(clock, sub->created_ms);
     if (!is_owed || from_ms < claims->skipped_ms)
         return;
     claims->skipped_ms = to_ms;

@@ -83,7 +83,7 @@ struct evb_claim_sub {
     int64_t returned_count; /* loop only: claims that are `returned` */
     struct evb_node settling[EVB_SETTLE_LISTS]; /* loop only */
     struct evb_key_batch batch;                 /* loop only */
-    bool expects_all;                               /* loop only: see evb_claim_expect_all() */
+    bool expects_all;                           /* loop only: see evb_claim_expect_all() */
     int64_t skipped_ms; /* loop only: the server's time up to which skipped events are reported */
     /* Loop only. `handling` limits the claims that are won. `asking` limits all in flight, and also
      * counts lost claims, so that a bus that loses most of them still keeps up. */

@@ -364,7 +364,8 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, publisher_of_due_events_keeps_the_expiry_of_keys, 60, 2);
     suite_add(suite, NULL, explicit_default_applies_at_once, 60);
     suite_add(suite, NULL, default_service_keeps_the_record_of_drops, 60);
-    suite_add_loop(suite, NULL, replay_skips_events_whose_claims_have_expired, 60, sizeof replays / sizeof *replays);
+    suite_add_loop(suite, NULL, replay_skips_events_whose_claims_have_expired, 60,
+                   sizeof replays / sizeof *replays);
     suite_add(suite, NULL, durable_claim_reports_skipped_events_once, 60);
     suite_add(suite, NULL, recovery_skips_events_whose_claims_have_expired, 60);
     suite_add(suite, NULL, rules_hold_while_services_come_and_go, 120);

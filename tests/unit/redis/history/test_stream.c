@@ -1,5 +1,6 @@
 /* test_redis_stream.c - a shard's history: its keys and states, what it asks, what it takes for an
  * answer. */
+#include "base/alloc.h"
 #include "fixtures/history.h"
 #include "fixtures/reply.h"
 
