@@ -10,6 +10,7 @@
 #include "base/wait.h"
 #include "bus/deliver.h"
 #include "bus/receive.h"
+#include "features/claim/claim_event.h"
 #include "features/dropped/drop_gap.h"
 #include "features/replay/replay_final.h"
 #include "features/replay/replay_lag.h"
@@ -449,6 +450,8 @@ static void seek(struct evb_replay *replay)
     if (replay->bookmark && asked)
         evb_resumable_check_start(replay);
     replay->reader.owed_ms = owed_since_ms(replay, progress->checkpoints && !asked);
+    if (progress->cursor.exact || (progress->checkpoints && !asked))
+        evb_claim_expect_all(replay->sub);
     if (replay->planned && !replay->has_sought && (progress->checkpoints || !replay->latest))
         watch_drops(replay, !asked || replay->from.kind == EVB_MOMENT_POSITION);
     replay->has_sought = true;

@@ -496,7 +496,7 @@ static bool may_have_forked(const struct evb_reader *reader, struct evb_position
     int64_t at_ms = (int64_t)reader->at.ms;
     return !reader->inside && reader->at.n > 0 && next.ms > reader->at.ms &&
            stream->moved_ms > at_ms && stream->moved_ms > reader->cursor->proven_ms &&
-           stream->facts.server_ms - at_ms < stream->set.ttl_ms;
+           stream->facts.server_ms - at_ms < stream->retention.limit[EVB_LIMIT_AGE];
 }
 
 /* The reader is at a time, so it cannot count entries. The history lacks events since `owed_ms` if

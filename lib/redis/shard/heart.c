@@ -28,7 +28,7 @@ void evb_heart_reset(struct evb_heart *heart)
     heart->fence.number = last.number;
 }
 
-void evb_heart_fence(struct evb_heart *heart, struct evb_asks *asks)
+static void send_fence(struct evb_heart *heart, struct evb_asks *asks, bool trims)
 {
     struct evb_fence *fence = &heart->fence;
     char payload[32];
@@ -42,9 +42,15 @@ void evb_heart_fence(struct evb_heart *heart, struct evb_asks *asks)
     fence->answered = fence->arrived = fence->refused = fence->put_off = fence->anew = false;
     fence->with_history = evb_stream_may_be(heart->stream);
     if (fence->with_history)
-        evb_stream_fence(heart->stream, asks, heart->inbox, payload, heart->on_fence, heart->user);
+        evb_stream_fence(heart->stream, asks, heart->inbox, payload, trims, heart->on_fence,
+                         heart->user);
     else
         evb_asks_send(asks, words, heart->on_fence, heart->user);
+}
+
+void evb_heart_fence(struct evb_heart *heart, struct evb_asks *asks)
+{
+    send_fence(heart, asks, true);
 }
 
 void evb_heart_probe(struct evb_heart *heart, struct evb_asks *asks, struct evb_subs *subs,
@@ -65,8 +71,9 @@ void evb_heart_beat(struct evb_heart *heart, struct evb_asks *asks, struct evb_s
 {
     evb_heart_probe(heart, asks, subs, login);
     bool full = atomic_load(&heart->stream->full); /* a fence trims, and finds out when it ends */
-    if ((!heart->fence.no_inbox || full || heart->wants_time) && heart->probes < MAX_PROBES)
-        evb_heart_fence(heart, asks);
+    bool trims = !heart->fence.no_inbox || full || heart->wants_time;
+    if ((trims || evb_stream_limits_are_due(heart->stream)) && heart->probes < MAX_PROBES)
+        send_fence(heart, asks, trims);
 }
 
 void evb_heart_round_trip(struct evb_heart *heart)

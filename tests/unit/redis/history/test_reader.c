@@ -385,7 +385,7 @@ START_TEST(consecutive_numbers_prove_nothing_after_a_failover)
     happen("p5 t2");
     redis.stream.moved_ms = KEEPER_MS + failovers[_i].moved;
     redis.stream.facts.server_ms = KEEPER_MS + 20;
-    redis.stream.set.ttl_ms = failovers[_i].ttl_ms;
+    redis.stream.retention.limit[EVB_LIMIT_AGE] = failovers[_i].ttl_ms;
     evb_cursor_set(&cursor, "", (struct evb_position){KEEPER_MS + 3, 3});
     cursor.proven_ms = failovers[_i].proven ? KEEPER_MS + failovers[_i].proven : 0;
     refuses = 1;
