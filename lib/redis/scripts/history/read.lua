@@ -19,6 +19,7 @@
 --
 -- It returns at least one entry, however large. A bundle's events are returned one by one; reading back, a call never
 -- ends inside a bundle. Events that are left out count towards the bytes, which bounds the time of a call.
+-- A read whose patterns match few entries skips blocks that earlier reads have summarized (summary_fields.lua).
 
 local stream, state, note = KEYS[1], KEYS[2], nil
 local from, back, till = ARGV[1], tonumber(ARGV[2]) < 0, ARGV[3]
@@ -148,6 +149,30 @@ local function read_enclosing_bundle()
   return most <= 0
 end
 
+-- Summaries are used from the moment that the filter turns out to want less than one entry in 64, apart from the
+-- first. Until then the pages are kept, so that the summaries of successive calls join.
+local summaries
+local early_pages = filter.patterns and row[2] and not by_number and {}
+local function use_summaries(entries, count)
+  if summaries then return summaries.add(entries, count) end
+  early_pages[#early_pages + 1] = entries
+  local left_out = seen - returned
+  if left_out <= math.max(spent < 65536 and 32 or 0, 64 * (returned - 1)) then return end
+  --@include history/includes/summary_fields.lua
+  --@include includes/permitted.lua
+  local prefix, oldest_position, length = filter.prefix or '', first, nil
+  if not back then oldest_position, length = oldest(total, read_only) end
+  if oldest_position == '' or not (till == (back and '-' or '+') or back and string.find(till, '^%d+%-%d+$')) then
+    early_pages = nil
+    return
+  end
+  local oldest_number = number_of(oldest_position)
+  --@include history/includes/summary_write.lua
+  --@include history/includes/summary_skip.lua
+  summaries = {add = summarize, skip = skip_summarized, finish = finish_summary}
+  for _, page in ipairs(early_pages) do summarize(page, page == entries and count or #page) end
+end
+
 -- Reads as many entries at once as are likely to fit, or two if some may be large. Returns whether more may follow.
 local function read_pages()
   local page, largest_page = 1, newest_large > (first == '' and before or number_of(first) - 1) and 2 or 16
@@ -155,12 +180,17 @@ local function read_pages()
     local entries = redis.call(back and 'XREVRANGE' or 'XRANGE', stream, from, till, 'COUNT', page)
     for i = back and 1 or add_plain_entries(entries) + 1, #entries do
       local entry = entries[i]
-      if room <= 0 or most <= 0 or not (is_wanted(entry) and add_events or leave_out)(entry) then return true end
+      if room <= 0 or most <= 0 or not (is_wanted(entry) and add_events or leave_out)(entry) then
+        if early_pages then use_summaries(entries, i - 1) end
+        return true
+      end
       seen = seen + 1
     end
+    if early_pages then use_summaries(entries, #entries) end
     if #entries < page then return false end
-    if most <= 0 or room <= 0 then return true end
     from = '(' .. entries[page][1]
+    if summaries and most > 0 and room > 0 then summaries.skip(entries[page][1]) end
+    if most <= 0 or room <= 0 then return true end
     page = math.max(1, math.min(largest_page, math.floor(room * seen / spent),
                                 math.ceil(most * seen / math.max(1, returned))))
   end
@@ -186,6 +216,7 @@ if by_number then
   if not from then return {'more', epoch, last, 0} end
 end
 if back and read_enclosing_bundle() or read_pages() then reply[1] = 'more' end
+if summaries then summaries.finish(reply[1] == 'more') end
 if has_withheld then reply[1] = 'large' end
 local next_number = reply[5] and number_of(reply[reply[6] == '' and 7 or 5]) or total + 1
 if not back and next_number ~= before + 1 then
