@@ -4,8 +4,8 @@
 -- restart_summary(entry): the read has skipped to this entry.
 -- finish_summary(has_more): saves the rest. `has_more`: another call will continue the read.
 --
---@reads BLOCK_NUMBERS, PRUNED_MOST, back, block_of, is_after, is_permitted, number_of, oldest_number, parse_summary
---@reads prefix, read_only, state, stream, summary_field, summary_range, till
+--@reads BLOCK_NUMBERS, PRUNED_MOST, back, block_of, is_after, is_permitted, newest_large, number_of, oldest_number
+--@reads parse_summary, prefix, read_only, spent, state, stream, summary_field, summary_range, till
 
 local LARGEST_SHARE = 0.03 -- of the memory that the summarized entries take
 local ENTRY_OVERHEAD, FIELD_OVERHEAD = 16, 96 -- bytes in Redis: at least, and at most
@@ -81,11 +81,16 @@ local function restart_summary(entry)
   summarize({entry}, 1)
 end
 
--- The next call begins with the next entry. With that one, the two summaries join.
+-- A small part of a block would exceed its share of memory. So the call reads on to the end of the block, but for at
+-- most a quarter more, and for at least the entry with which the next call begins, so that their summaries join.
 local function finish_summary(has_more)
-  if has_more and may_write and link and link >= oldest_number then
-    local entries = redis.call(back and 'XREVRANGE' or 'XRANGE', stream, '(' .. far, till, 'COUNT', 1)
+  local last_block, allowance = block, spent / 4
+  local page = newest_large >= oldest_number and 1 or 16
+  while has_more and may_write and link and link >= oldest_number and block == last_block and allowance > 0 do
+    local entries = redis.call(back and 'XREVRANGE' or 'XRANGE', stream, '(' .. far, till, 'COUNT', page)
     summarize(entries, #entries)
+    for _, entry in ipairs(entries) do allowance = allowance - #(entry[2][HISTORY.event] or '') - 64 end
+    has_more = #entries == page
   end
   save_run()
 end
