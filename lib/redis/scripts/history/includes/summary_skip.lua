@@ -4,7 +4,8 @@
 -- as summaries show that none is wanted, and moves `from` past them.
 --
 --@reads at, back, block_of, first_of, is_after, is_permitted, known_patterns, length, number_of, oldest_number
---@reads parse_summary, prefix, restart_summary, state, stream, summary_field, till, total, wants_channel
+--@reads parse_summary, pause_summary, prefix, restart_summary, state, stream, summary_field, till, total
+--@reads wants_channel
 --@assigns from, reply, room, run_end
 
 local LOOKUP_BYTES, TYPE_BYTES = 512, 128 -- what these count for in `room`, which bounds the time of a call
@@ -20,16 +21,20 @@ for pattern in pairs(known_patterns) do
   if not back and string.find(pattern, '^%d+%-%d+$') then sought[block_of(number_of(pattern))] = true end
 end
 
-local function has_needle(text)
+-- Returns where the first line begins that may be a wanted type, or nil.
+local function find_needle(text)
+  if #needles > SEARCHES_MOST then return 1 end
+  local earliest
   for _, needle in ipairs(needles) do
-    if string.find(text, needle, 1, true) then return true end
+    local found = string.find(text, needle, 1, true)
+    if found then earliest = math.min(found, earliest or found) end
   end
-  return false
+  return earliest
 end
 
 local function has_wanted_type(text)
-  if #needles <= SEARCHES_MOST and not has_needle(text) then return false end
-  for name in string.gmatch(text, '\n([^\n]+)') do
+  local found = find_needle(text)
+  for name in string.gmatch(found and string.sub(text, found) or '', '\n([^\n]+)') do
     room = room - TYPE_BYTES
     if wants_channel(prefix .. name) then return true end
   end
@@ -58,8 +63,9 @@ local function far_end(position, was_read)
   local is_inside = was_read and not is_after(low, position) and not is_after(position, high)
   if not is_inside and position ~= (back and high or low) then return nil end
   if back and (number_of(low) < oldest_number or till ~= '-' and is_after(till, low)) then return nil end
-  if not back and (sought[examined] or known_patterns[high]) or has_wanted_type(text) then return nil end
-  return back and low or high
+  local is_needed = not back and (sought[examined] or known_patterns[high]) or has_wanted_type(text)
+  if not is_needed then return back and low or high end
+  pause_summary(back and low or high)
 end
 
 local function skip_summarized(start)

@@ -2,6 +2,7 @@
 --
 -- summarize(entries, count): the first `count` entries are the next ones that the read has scanned.
 -- restart_summary(entry): the read has skipped to this entry.
+-- pause_summary(position): the entries from here to this position have a summary already.
 -- finish_summary(has_more): saves the rest. `has_more`: another call will continue the read.
 --
 --@reads BLOCK_NUMBERS, PRUNED_MOST, back, block_of, is_after, is_permitted, newest_large, number_of, oldest_number
@@ -16,6 +17,7 @@ local oversized = 0 -- summaries in a row
 -- The run of consecutive entries that is being summarized: its block, channels and bytes, and its first and last
 -- position in the order of reading. The next entry continues it if it joins at the number `link`.
 local block, channels, bytes, near, far, link, far_bytes
+local paused_until
 
 -- Most allocators have four sizes to each power of two.
 local function memory_for(text)
@@ -60,7 +62,16 @@ local function save_run()
   may_write = type(redis.pcall('HSET', state, summary_field(block), text, 'summaries', range)) == 'number'
 end
 
+local function is_paused_at(position)
+  if back then return is_after(position, paused_until) end
+  return is_after(paused_until, position)
+end
+
 local function summarize(entries, count)
+  if paused_until and count > 0 and is_paused_at(entries[count][1]) then
+    link = nil
+    return
+  end
   for i = 1, may_write and count or 0 do
     local position, fields = entries[i][1], entries[i][2]
     local channel, number = fields[HISTORY.channel] or '', number_of(position)
@@ -80,6 +91,8 @@ local function restart_summary(entry)
   link = nil
   summarize({entry}, 1)
 end
+
+local function pause_summary(position) paused_until = position end
 
 -- A small part of a block would exceed its share of memory. So the call reads on to the end of the block, but for at
 -- most a quarter more, and for at least the entry with which the next call begins, so that their summaries join.
