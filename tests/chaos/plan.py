@@ -10,10 +10,10 @@ FIRST_PROXY_SEED = 10 ** 8  # Lower seeds lack the last one.
 FIRST_OPERATIONS_SEED = 20000  # Lower seeds, which CI runs, lack the long faults of add_operations().
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
-QUOTE, SHARED = "quote.get", "image.resize"
+QUOTE, SHARED, RARE, COMMON = "quote.get", "image.resize", "alarm.raised", "meter.read"
 # The types of each chain's stages, by the kind of its subscriptions.
 CHAINS = {kind: [f"chain.{kind}.{stage}" for stage in (1, 2, 3)] for kind in ("group", "claim", "durable", "leader")}
-TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE, SHARED,
+TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE, SHARED, RARE, COMMON,
          *(event_type for stages in CHAINS.values() for event_type in stages))
 PATTERN, FORBIDDEN_PATTERN = "order.*", "secret.*"
 JOB_PATTERNS = {RETRIED: "mail.*", OPERATED: "row.*", LIMITED: "file.*"}
@@ -146,6 +146,9 @@ class Planner:
             self.extend(faults)
             if options and self.seed >= FIRST_OPERATIONS_SEED:
                 self.add_retries_and_late_group(faults)
+                # The two types need one partition, and a history with several blocks.
+                if self.topology != "cluster" and "small-history" not in self.features and self.draws("summaries", 0.5):
+                    self.add_rare_type(faults)
         return Plan(self.seed, self.topology, self.features, self.roles, faults)
 
     def draws(self, feature: str, probability: float) -> bool:
@@ -204,6 +207,19 @@ class Planner:
         extras = [self.process_fault(*names)] if self.chance(0.5) else []
         fault = Fault("join", ",".join(names), self.seconds(0, 0.2), self.sometimes_explicit(command), extras=extras)
         faults.insert(self.random.randint(1, len(faults)), fault)
+
+    def add_rare_type(self, faults: list[Fault]) -> None:
+        """Each process of r2 reads the history again, and skips the blocks that earlier ones have summarized."""
+        settings = {key: value for key, value in self.roles["c1"].settings.items() if key != "group.consumer"}
+        self.roles["r1"] = Role(settings | {"publish.coalesce": self.pick("no", "yes")},
+                                [f"flow event {COMMON} 100 20 0", f"flow event {RARE} 3000 1 0"])
+        self.roles["r2"] = Role(dict(settings))
+        self.subscribe(["r2"], "rare", self.pick(RARE, "alarm.*"), "from=all")
+        self.subscribe(["r2"], "rare-durable", RARE, "durable=rare-durable")
+        for fault in faults:  # What it summarizes on an old master must be rolled back too.
+            if fault.target in TYPES and fault.kind not in ("idle", "maxclients"):
+                fault.extras.append(Fault("kill", "r2"))
+        faults += [Fault("kill", "r2"), Fault("restart", "r2")]
 
     def add_operations(self, faults: list[Fault]) -> None:
         def add(fault: Fault) -> None:
