@@ -149,15 +149,16 @@ local function read_enclosing_bundle()
   return most <= 0
 end
 
--- Summaries are used from the moment that the filter turns out to want less than one entry in 64, apart from the
--- first. Until then the pages are kept, so that the summaries of successive calls join.
+-- A call uses summaries once the filter has wanted less than one entry in 64, apart from the first. Until then it keeps
+-- its pages, so that the summaries of successive calls join. After 32 events it stops checking.
 local summaries
 local early_pages = filter.patterns and row[2] and not by_number and {}
 local function use_summaries(entries, count)
   if summaries then return summaries.add(entries, count) end
   early_pages[#early_pages + 1] = entries
+  if returned > 32 then early_pages = nil end
   local left_out = seen - returned
-  if left_out <= math.max(spent < 65536 and 32 or 0, 64 * (returned - 1)) then return end
+  if not early_pages or left_out <= 64 * (returned - 1) or left_out <= (spent < 65536 and 32 or 0) then return end
   --@include history/includes/summary_fields.lua
   --@include includes/permitted.lua
   local prefix, oldest_position, length = filter.prefix or '', first, nil
