@@ -566,6 +566,7 @@ def main() -> bool:
         "a seed always gives the same plan": all(make_plan(seed) == make_plan(seed) for seed in range(300)),
         "most seeds run no release": sum("released" in make_plan(seed).features for seed in range(300)) < 120,
         "a seed of check-chaos has chains": "chained" in make_plan(21).features,
+        "a seed of check-chaos has a rare type": "summaries" in make_plan(100000004).features,
         "the journal has what the old master trimmed": records_old_masters_trimming(),
     }
     for title, edits, rule in CASES:

@@ -112,8 +112,9 @@ end
 if role == 'probe' then return probe() end
 local renew_keys = role == 'guest' and select(2, as_guest(key_ttl)) or keep_alive
 local is_full = set_epoch()
-local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored', 'dropped', 'limits')
-local stored_limits = row[8]
+local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored', 'dropped', 'limits',
+                       'summaries')
+local stored_limits, summaries = row[8], row[9]
 local limits = settings and adopt_limits(stored_limits)
 local epoch, last, gone, cursor = row[1] or '', newest(stream, row[2]), row[3] or '0-0', row[5] or '0'
 note = row[4]
@@ -129,6 +130,10 @@ end
 local trimmed = first == '' and number_of(last) or number_of(first) - 1
 if number_of(gone) ~= trimmed then gone = whole(time_of(first) or time_of(last)) .. '-' .. whole(trimmed) end
 if not read_only then prune_latest(cursor, first) end
+if summaries and not read_only then
+  --@include history/includes/summary_prune.lua
+  prune_summaries(summaries, first)
+end
 renew_keys()
 local receivers = redis.pcall(publish, channel, message)
 local heard = type(receivers) == 'table' and receivers.err or receivers
