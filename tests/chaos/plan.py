@@ -147,7 +147,8 @@ class Planner:
             if options and self.seed >= FIRST_OPERATIONS_SEED:
                 self.add_retries_and_late_group(faults)
                 # The two types need one partition, and a history with several blocks.
-                if self.topology != "cluster" and "small-history" not in self.features and self.draws("summaries", 0.5):
+                if self.topology != "cluster" and "small-history" not in self.features and \
+                        self.draws("summaries", 0.5):
                     self.add_rare_type(faults)
         return Plan(self.seed, self.topology, self.features, self.roles, faults)
 

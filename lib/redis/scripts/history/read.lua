@@ -149,30 +149,7 @@ local function read_enclosing_bundle()
   return most <= 0
 end
 
--- A call uses summaries once the filter has wanted less than one entry in 64, apart from the first. Until then it keeps
--- its pages, so that the summaries of successive calls join. After 32 events it stops checking.
-local summaries
-local early_pages = filter.patterns and row[2] and not by_number and {}
-local function use_summaries(entries, count)
-  if summaries then return summaries.add(entries, count) end
-  early_pages[#early_pages + 1] = entries
-  if returned > 32 then early_pages = nil end
-  local left_out = seen - returned
-  if not early_pages or left_out <= 64 * (returned - 1) or left_out <= (spent < 65536 and 32 or 0) then return end
-  --@include history/includes/summary_fields.lua
-  --@include includes/permitted.lua
-  local prefix, oldest_position, length = filter.prefix or '', first, nil
-  if not back then oldest_position, length = oldest(total, read_only) end
-  if oldest_position == '' or not (till == (back and '-' or '+') or back and string.find(till, '^%d+%-%d+$')) then
-    early_pages = nil
-    return
-  end
-  local oldest_number = number_of(oldest_position)
-  --@include history/includes/summary_write.lua
-  --@include history/includes/summary_skip.lua
-  summaries = {add = summarize, skip = skip_summarized, finish = finish_summary}
-  for _, page in ipairs(early_pages) do summarize(page, page == entries and count or #page) end
-end
+--@include history/includes/summary_start.lua
 
 -- Reads as many entries at once as are likely to fit, or two if some may be large. Returns whether more may follow.
 local function read_pages()
@@ -197,22 +174,8 @@ local function read_pages()
   end
 end
 
--- A binary search over the time. Returns the position of the event with this number, or nil.
-local function find_number(low_ms, number)
-  local high_ms, found = time_of(last), nil
-  while low_ms <= high_ms do
-    local ms = math.floor((low_ms + high_ms) / 2)
-    local entry = redis.call('XRANGE', stream, string.format('%.0f-%.0f', ms, number), '+', 'COUNT', 1)[1]
-    if entry and number_of(entry[1]) < number then
-      low_ms = ms + 1
-    else
-      high_ms, found = ms - 1, entry and string.format('%.0f-%.0f', time_of(entry[1]), number)
-    end
-  end
-  return found
-end
-
 if by_number then
+  --@include history/includes/find_number.lua
   from = newest_large <= before and find_number(split(from))
   if not from then return {'more', epoch, last, 0} end
 end
