@@ -15,7 +15,7 @@ QUOTE, SHARED, RARE, COMMON = "quote.get", "image.resize", "alarm.raised", "mete
 CHAINS = {kind: [f"chain.{kind}.{stage}" for stage in (1, 2, 3)] for kind in ("group", "claim", "durable", "leader")}
 TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE, SHARED, RARE, COMMON,
          *(event_type for stages in CHAINS.values() for event_type in stages))
-PATTERN, FORBIDDEN_PATTERN = "order.*", "secret.*"
+PATTERN, RARE_PATTERN, FORBIDDEN_PATTERN = "order.*", "alarm.*", "secret.*"
 JOB_PATTERNS = {RETRIED: "mail.*", OPERATED: "row.*", LIMITED: "file.*"}
 PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
 SHARERS = ("s1", "s2")
@@ -215,7 +215,7 @@ class Planner:
         self.roles["r1"] = Role(settings | {"publish.coalesce": self.pick("no", "yes")},
                                 [f"flow event {COMMON} 100 20 0", f"flow event {RARE} 3000 1 0"])
         self.roles["r2"] = Role(dict(settings))
-        self.subscribe(["r2"], "rare", self.pick(RARE, "alarm.*"), "from=all")
+        self.subscribe(["r2"], "rare", self.pick(RARE, RARE_PATTERN), "from=all")
         self.subscribe(["r2"], "rare-durable", RARE, "durable=rare-durable")
         for fault in faults:  # What it summarizes on an old master must be rolled back too.
             if fault.target in TYPES and fault.kind not in ("idle", "maxclients"):

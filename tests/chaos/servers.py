@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO, Any
 
 import clocks
-from plan import JOB_PATTERNS, PATTERN
+from plan import JOB_PATTERNS, PATTERN, RARE_PATTERN
 from system import Ports, preloading, require, spawn, wait_for
 
 HOST = "127.0.0.1"
@@ -157,7 +157,7 @@ class Topology:
         self.settings = {"redis.username": "app", "redis.password": "secret"} if acl else {}
 
     def add_server(self, *config: str, permissions: str = "") -> Server:
-        channels = " ".join(f"&evbus:events:{pattern}" for pattern in (PATTERN, *JOB_PATTERNS.values()))
+        channels = " ".join(f"&evbus:events:{pattern}" for pattern in (PATTERN, RARE_PATTERN, *JOB_PATTERNS.values()))
         user = documented_acl("ACL SETUSER app on >secret resetkeys") + f" {channels} {permissions}"
         lines = ['save ""', *config] + [f"user {user}"] * self.acl
         self.servers.append(Server(self.folder, self.ports.take(), lines, clock=self.clock))
