@@ -15,7 +15,6 @@
 #include "redis/outbox_file/directory.h"
 
 enum { SEARCH_MS = 5000, POLL_MS = 50, WARN_EVERY_MS = 60000 };
-enum { COUNT_MS = 250 }; /* how long closing examines more files once it has found a backlog */
 /* After a stall, every other process gets a search in which the file is unlocked. The random part
  * keeps two failing processes from passing the file back and forth. */
 enum { RETRY_MS = 2 * SEARCH_MS, RETRY_JITTER_MS = 30000 };
@@ -161,26 +160,23 @@ static void search(struct orphans *orphans)
         count_events(orphans);
 }
 
-/* No other process may run for a long time, so the operator must learn of these events. */
+/* No other process may run for a long time, so the operator must learn of these events. Closing
+ * waits for this, so it reads no records. */
 static void report_remaining(struct orphans *orphans)
 {
     struct evb_directory *directory = orphans->bus->directory;
-    int64_t until_ms = evb_clock_mono_ms() + COUNT_MS;
-    bool has_found = false;
-    int examined = 0;
+    long long events = 0;
+    evb_directory_list(directory); /* if that fails, the known files are counted */
+    for (int i = 0; i < directory->count; i++)
+        events += evb_directory_estimate(directory, i);
 
-    evb_directory_list(directory); /* if that fails, the known files are examined */
-    while (examined < directory->count && (!has_found || evb_clock_mono_ms() < until_ms))
-        has_found |= evb_directory_examine(directory, examined++) == EVB_FILE_BACKLOG;
-    count_events(orphans);
-
-    long long events = atomic_load(&orphans->events);
+    atomic_store(&orphans->events, events);
     if (events)
         evb_log(&orphans->bus->log, EVB_LOG_TALLY,
-                "%s: %s%lld %s of ended processes %s in this directory: keep a process of the "
+                "%s: %lld %s of ended processes %s in this directory: keep a process of the "
                 "service connected to Redis until orphaned_events is 0",
-                directory->path, examined < directory->count ? "at least " : "", events,
-                evb_plural(events, "event", "events"), evb_plural(events, "remains", "remain"));
+                directory->path, events, evb_plural(events, "event", "events"),
+                evb_plural(events, "remains", "remain"));
 }
 
 static void *search_main(void *user)

@@ -161,6 +161,25 @@ enum evb_file_state evb_directory_reclaim(struct evb_directory *directory, int n
     return examine(directory, number, true);
 }
 
+int64_t evb_directory_estimate(const struct evb_directory *directory, int number)
+{
+    const struct evb_directory_file *file = &directory->files[number];
+    char path[EVB_DIRECTORY_PATH];
+    struct evb_ring ring;
+    struct stat facts;
+    int64_t backlog = 0;
+    if (file->state == EVB_FILE_OWN)
+        return 0;
+
+    if (evb_ring_open(&ring, evb_directory_path(directory, number, path), false) == 0 &&
+        evb_file_lock(&ring.file) == 0) {
+        bool is_known = fstat(ring.file.fd, &facts) == 0 && file->changed == facts.st_ctime;
+        backlog = is_known ? file->backlog : (int64_t)ring.header.pending;
+    }
+    evb_ring_close(&ring);
+    return backlog;
+}
+
 size_t evb_directory_peek(const char *path)
 {
     struct evb_directory *directory = evb_directory_new(path, 0, NULL);

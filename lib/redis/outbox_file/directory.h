@@ -55,6 +55,9 @@ const char *evb_directory_path(const struct evb_directory *directory, int number
 enum evb_file_state evb_directory_examine(struct evb_directory *directory, int number);
 /* The same, but a finished file is truncated, which frees its disk space. */
 enum evb_file_state evb_directory_reclaim(struct evb_directory *directory, int number);
+/* The backlog of an unlocked file, without reading its records: as last examined if the file is
+ * unchanged, or else as of the last checkpoint in its header. */
+int64_t evb_directory_estimate(const struct evb_directory *directory, int number);
 /* evb_ring_peek() for all files of the directory at `path`. */
 size_t evb_directory_peek(const char *path);
 
