@@ -68,6 +68,19 @@ void evb_retention_adopt(struct evb_retention *retention, const int64_t recorded
     }
 }
 
+void evb_retention_warn_of_full(struct evb_retention *retention, struct evb_log *log)
+{
+    for (int i = 0; i < EVB_LIMITS && !retention->has_warned; i++) {
+        if (!evb_retention_is_adopted(retention, i))
+            continue;
+        retention->has_warned = true;
+        evb_log(log, EVBUS_LOG_WARNING,
+                "Redis is full, so this bus trims the history towards its default %s, although "
+                "another service has set more: raise maxmemory, or set that limit here too",
+                evb_limit_name(i));
+    }
+}
+
 const char *evb_retention_text(const struct evb_retention *retention, enum evb_history_limit which,
                                char text[EVB_LIMIT_TEXT])
 {

@@ -513,6 +513,8 @@ static void adopt_limits(struct evb_stream *stream, const struct evb_reply *repl
     for (int i = 0; reply->count == FIRST_LIMIT + EVB_LIMITS && i < EVB_LIMITS; i++)
         recorded[i] = reply->item[FIRST_LIMIT + i]->integer;
     evb_retention_adopt(&stream->retention, recorded, stream->set.is_first ? stream->log : NULL);
+    if (stream->facts.full || evb_stream_is_blocked(stream))
+        evb_retention_warn_of_full(&stream->retention, stream->log);
 }
 
 int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply)
