@@ -6,7 +6,7 @@ const GATEWAY_PATH = '/bus'; // where your proxy serves the gateway
 
 const QUIET_MS = 20000; // the gateway's heartbeat comes every 15 seconds
 const ANSWER_MS = 25000; // a connection that stays quiet for this much longer is dead
-const STABLE_MS = 10000; // a stream that stays open this long was not refused
+const STABLE_MS = 10000; // a connection that lasts this long resets the retry delay
 const RETRY_FIRST_MS = 3000;
 const RETRY_MAX_MS = 30000;
 
@@ -24,7 +24,7 @@ const RETRY_MAX_MS = 30000;
  * @typedef {object} Attempt one connection, as stayConnected() controls it
  * @property {AbortSignal} signal is aborted when the connection must close
  * @property {() => void} retry reports that the connection has ended
- * @property {(ping?: () => void) => void} alive reports a message; `ping` asks a quiet gateway for another
+ * @property {(ping?: () => void) => void} alive reports an opening or a message; `ping` asks a quiet gateway for another
  * @property {() => void} unwatch reports that the connection has no heartbeat, until the next alive()
  */
 
@@ -58,6 +58,8 @@ async function stayConnected(open, stop) {
     let failures = 0;
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     let timer;
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let stableTimer;
 
     /** @type {(delayMs: number, action: () => void) => void} replaces the pending action */
     function schedule(delayMs, action) {
@@ -65,14 +67,21 @@ async function stayConnected(open, stop) {
         timer = setTimeout(action, delayMs);
     }
 
-    function retry() {
+    function disconnect() {
+        clearTimeout(timer);
+        clearTimeout(stableTimer);
+        stableTimer = undefined;
         current.abort();
+    }
+
+    function retry() {
+        disconnect();
         schedule(retryDelay(failures++), connect);
     }
 
     /** @type {Attempt['alive']} */
     function alive(ping) {
-        failures = 0;
+        stableTimer ??= setTimeout(() => { failures = 0; }, STABLE_MS);
         // Two steps, because a hidden tab runs timers late: the time to answer starts with the ping.
         schedule(QUIET_MS, () => {
             schedule(ANSWER_MS, retry);
@@ -81,7 +90,7 @@ async function stayConnected(open, stop) {
     }
 
     function unwatch() {
-        schedule(STABLE_MS, () => { failures = 0; });
+        clearTimeout(timer);
     }
 
     async function connect() {
@@ -101,10 +110,7 @@ async function stayConnected(open, stop) {
 
     if (stop?.aborted)
         return;
-    stop?.addEventListener('abort', () => {
-        clearTimeout(timer);
-        current.abort();
-    });
+    stop?.addEventListener('abort', disconnect);
     await connect();
 }
 
@@ -132,16 +138,18 @@ export function follow(type, show, reload, options = {}) {
         /** @param {MessageEvent} message */
         function savePosition(message) {
             const isFirst = !lastEventId;
-            lastEventId = message.lastEventId || lastEventId;
+            const isPosition = message.type === 'position';
+            if (message.lastEventId || isPosition)
+                lastEventId = message.lastEventId;
             alive();
             if (!lastEventId)
-                unwatch();
-            else if (isFirst)
-                reload();
+                unwatch(); // the heartbeat is then a comment, which EventSource hides
+            if (isFirst && (lastEventId || isPosition))
+                reload(); // on a bus without history, each connection starts with an empty position
         }
 
-        // Without a position, as on a bus without history, the heartbeat is a comment, which EventSource hides.
-        on('open', () => lastEventId || unwatch());
+        on('open', () => alive());
+        on('refused', savePosition); // the stream continues once Redis allows it
         on('position', savePosition);
         on('message', savePosition);
         on('message', ({ data }) => show(JSON.parse(data)));

@@ -7,6 +7,7 @@ import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer as createHttpServer } from 'node:http';
 import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { basename, delimiter, join } from 'node:path';
@@ -284,8 +285,11 @@ const MANUAL_CLOCK = `{
     }
 }`;
 
-// Until each has received a message, which resets its backoff.
-const waitForNewConnections = () => waitFor(clockPage, 'connections.slice(-3).every(({ heardAt }) => heardAt > 0)', true);
+/** @param {number} milliseconds how long they last; ten seconds reset the backoff */
+async function keepNewConnections(milliseconds) {
+    await waitFor(clockPage, 'countOpen()', 3);
+    await clockPage.evaluate(`advance(${milliseconds})`);
+}
 
 async function assertReceived(texts = published) {
     for (const { page, type } of users) {
@@ -430,7 +434,7 @@ async function silentConnectionsAreReplaced() {
     assert.equal(await clockPage.evaluate('countOpen()'), 0);
     await clockPage.evaluate('advance(3000)');
     await waitForAlice(clockPage, ['in the silence']);
-    await waitForNewConnections();
+    await keepNewConnections(10000);
 }
 
 async function retriesBackOffToThirtySeconds() {
@@ -445,8 +449,13 @@ async function retriesBackOffToThirtySeconds() {
     publish('user.1', 'after the retries');
     await clockPage.evaluate('advance(30000)');
     await waitForAlice(clockPage, ['in the silence', 'after the retries']);
-    await waitForNewConnections();
+    await keepNewConnections(9000);
+    await kill(gateway);
+    await waitFor(clockPage, 'pendingDelays()', [30000, 30000, 30000]);
 
+    gateway = await startGateway();
+    await clockPage.evaluate('advance(30000)');
+    await keepNewConnections(10000);
     await kill(gateway);
     await waitFor(clockPage, 'pendingDelays()', [3000, 3000, 3000]);
 }
@@ -469,13 +478,41 @@ async function logoutEndsTheRetries() {
 }
 
 // Its heartbeat is a comment, which a page cannot see.
-async function streamWithoutPositionStaysOpen() {
+async function streamWithoutHistoryReloadsAndStaysOpen() {
     gateway = await startGateway('--set', 'history.enabled=no');
-    await clockPage.evaluate(`import('/follow.js').then(({ follow }) => follow('news', alert, alert))`);
-    await waitFor(clockPage, 'countOpen()', 1);
+    await clockPage.evaluate(`import('/follow.js').then(({ follow }) => {
+        window.loads = 0;
+        window.login = new AbortController();
+        return follow('news', alert, () => loads++, { signal: login.signal });
+    })`);
+    await waitFor(clockPage, 'loads', 1);
     await clockPage.evaluate('advance(600000)');
     assert.deepEqual(await clockPage.evaluate('[connections.length, countOpen()]'), [1, 1]);
+
     await kill(gateway);
+    await waitFor(clockPage, 'pendingDelays()', [3000]);
+    gateway = await startGateway('--set', 'history.enabled=no');
+    await clockPage.evaluate('advance(3000)');
+    await waitFor(clockPage, 'loads', 2);
+    await clockPage.evaluate('login.abort()');
+    await kill(gateway);
+}
+
+async function streamThatSendsOnlyHeadersIsReplaced() {
+    const silent = createHttpServer((_, response) => {
+        response.writeHead(200, { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' }).write(':\n\n');
+    }).listen(Number(gatewayPort), '127.0.0.1');
+    await once(silent, 'listening');
+    await clockPage.evaluate(`import('/follow.js').then(({ follow }) => {
+        window.login = new AbortController();
+        return follow('news', alert, alert, { signal: login.signal });
+    })`);
+    await waitFor(clockPage, 'countOpen()', 1);
+    await clockPage.evaluate('advance(45000)');
+    assert.deepEqual(await clockPage.evaluate('[countOpen(), pendingDelays()]'), [0, [3000]]);
+
+    await clockPage.evaluate('login.abort()');
+    silent.close().closeAllConnections();
     gateway = await startGateway();
 }
 
@@ -516,7 +553,8 @@ function logsHaveNoSecrets() {
 const steps = [exampleStartsItsOwnServers, usersConnectThroughNginx, messagesReachOnlyTheirRecipients,
     usersResumeAfterTheirTokensExpire, tokenCoversOnlyItsUser, usersResumeAfterTheGatewayIsKilled,
     plainEventSourceResumesBeforeItsFirstEvent, logoutEndsTheEvents, quietConnectionsStayOpen, silentConnectionsAreReplaced,
-    retriesBackOffToThirtySeconds, logoutEndsTheRetries, streamWithoutPositionStaysOpen, positionalArgumentsStillResume,
+    retriesBackOffToThirtySeconds, logoutEndsTheRetries, streamWithoutHistoryReloadsAndStaysOpen,
+    streamThatSendsOnlyHeadersIsReplaced, positionalArgumentsStillResume,
     ...process.env.EVB_TEST_REAL_TIME ? [deadNetworkPathIsReplacedWithinNinetySeconds] : [], logsHaveNoSecrets];
 let passed = 0;
 

@@ -321,6 +321,13 @@ START_TEST(absent_history_is_a_gap)
     struct web *socket = follow("a", "1-1");
     expect(socket, "gap", "no-history");
     expect(socket, "subscribed", "");
+
+    struct web *stream = web_get(port, "/events?type=a&positions=yes", "");
+    web_read(stream, "\r\n\r\n");
+    ck_assert_str_eq(web_read(stream, ": live"),
+                     "event: position\ndata: {\"type\":\"evbus.position\"}\n\n: live");
+    web_free(stream);
+
     publish("a", 1, 1, 0);
     expect_events(socket, 1, 1);
     web_free(socket);

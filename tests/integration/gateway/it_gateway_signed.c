@@ -194,6 +194,8 @@ START_TEST(each_reason_for_a_refusal_is_logged_once)
         answers(ask(NULL, "/events", NULL), "401", "is needed");
         answers(ask(own_token(), "/stats", NULL), "403", "static token");
         answers(ask(own_token(), path, NULL), "403", "");
+        answers(ask(own_token(), "/api/events/history?type=user.8", NULL), "403", "cover");
+        exchange(web, "{\"type\":\"subscribe\",\"pattern\":\"user.8\"}", "cover");
         expect_refused_origin(i ? "https://other.example" : "https://caf\xc3\xa9.example");
         renew(web, issue(OWN_TYPE, -1, JWT_KEY), "expired");
         renew(web, "unknown-secret", "not known");
@@ -204,11 +206,13 @@ START_TEST(each_reason_for_a_refusal_is_logged_once)
     expect_logged("refused a request: the token's signature matches no key", 1);
     expect_logged("a signed token cannot use this route", 1);
     expect_logged("does not cover the type or pattern of the event stream", 1);
+    expect_logged("does not cover the type or pattern of the search", 1);
+    expect_logged("does not cover the pattern or task of the WebSocket subscription", 1);
     expect_logged("with the origin https://caf??.example: pages of another origin", 1);
     expect_logged("the token is not known", 1);
     expect_logged("the token has expired", _i);
     expect_logged("a token is needed", _i);
-    expect_logged("refused a request", _i ? 7 : 5);
+    expect_logged("refused a request", _i ? 9 : 7);
     expect_logged("eyJ", 0);
     expect_logged("unknown-secret", 0);
 }

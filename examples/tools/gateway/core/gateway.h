@@ -20,7 +20,7 @@
     X(clients_accepted)    /* WebSocket and Server-Sent Events together */                         \
     X(clients_refused)     /* because of --clients */                                              \
     X(clients_slow_closed) /* because they did not read */                                         \
-    X(positions_expired)   /* resumed subscriptions that the history no longer covered */          \
+    X(positions_expired)   /* resumed subscriptions with a gap whose cause is trimmed */           \
     X(events_received)     /* from the bus */                                                      \
     X(messages_sent)       /* to clients */                                                        \
     X(messages_lost)       /* not sent, because a client's queue was full */

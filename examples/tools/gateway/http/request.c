@@ -82,6 +82,11 @@ static void refuse_overdue(struct request *request)
                    ANSWER_S);
 }
 
+void request_log_refusal(const struct request *request, const char *reason)
+{
+    refusal_log(&request->gateway->settings, reason, head_header(request->head, "origin"), false);
+}
+
 void request_wait(struct request *request, struct job *job)
 {
     request_wait_until(request, job, ANSWER_S * 1000, refuse_overdue);

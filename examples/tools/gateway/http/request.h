@@ -57,6 +57,8 @@ void request_refuse(struct request *request, int status, const char *format, ...
     __attribute__((format(printf, 3, 4)));
 /* The same for a failed call of the library, with its message. */
 void request_refuse_error(struct request *request, int error, const char *message);
+/* See refusal_log(): `reason` must not quote the request. */
+void request_log_refusal(const struct request *request, const char *reason);
 /* It waits for the bus: if there is no answer in time, it gets the status 504. */
 void request_wait(struct request *request, struct job *job);
 /* The same with a shorter time limit, after which `overdue` answers and detaches the job. */

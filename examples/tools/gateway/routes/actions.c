@@ -51,6 +51,7 @@ static bool require_type(struct request *request, const char *type)
 {
     if (access_covers(&request->pass.access, type))
         return true;
+    request_log_refusal(request, "the token does not cover the type of the fleet action");
     request_refuse(request, 403,
                    "the token does not cover %.255s: add a pattern to its line in the file given "
                    "with --tokens",

@@ -205,6 +205,7 @@ static void publish(struct request *request, json_t *body)
         return;
     }
     if (!access_covers(&request->pass.access, type)) {
+        request_log_refusal(request, "the token does not cover the type of the published event");
         request_refuse(request, 403,
                        "the token does not cover %.255s: add a pattern to its line in "
                        "the file given with --tokens",
@@ -304,6 +305,7 @@ static bool read_search(struct request *request, struct search *search)
     }
     if (guard_pattern(&request->pass.access, search->type[0] ? search->type : ">", why,
                       sizeof why)) {
+        request_log_refusal(request, "the token does not cover the type or pattern of the search");
         request_refuse(request, 403, "%s", why);
         return false;
     }

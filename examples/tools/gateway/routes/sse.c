@@ -31,6 +31,8 @@ static struct message *event_message(const struct gateway *gateway, const struct
     return message;
 }
 
+#define POSITION_LINES "event: position\ndata: {\"type\":\"evbus.position\"}\n\n"
+
 /* For clients that forget an id without data. The name hides the message from onmessage. */
 static struct message *event_or_position(const struct gateway *gateway, const struct topic *topic,
                                          const evbus_event *event, const char *id)
@@ -38,8 +40,7 @@ static struct message *event_or_position(const struct gateway *gateway, const st
     if (event)
         return event_message(gateway, topic, event, id);
 
-    struct message *message =
-        message_print("id: %s\nevent: position\ndata: {\"type\":\"evbus.position\"}\n\n", id);
+    struct message *message = message_print("id: %s\n" POSITION_LINES, id);
     if (message)
         message->has_id = true;
     return message;
@@ -76,6 +77,14 @@ static void on_joined(const struct interest *interest, const char *refusal)
     client_send_take(client, message_print(": live\n\n"));
 }
 
+/* A page cannot see ": live", so without an id it could not tell that its stream has started. */
+static void on_joined_with_positions(const struct interest *interest, const char *refusal)
+{
+    if (!refusal && !interest->client->has_id && !interest->topic->stream.id[0])
+        client_send_take(interest->client, message_print(POSITION_LINES));
+    on_joined(interest, refusal);
+}
+
 static void keep_alive(struct client *client)
 {
     if (client->count == 0)
@@ -110,7 +119,7 @@ static const struct client_kind positions_kind = {
     .name = "SSE",
     .event = event_or_position,
     .notice = notice_message,
-    .joined = on_joined,
+    .joined = on_joined_with_positions,
     .keep_alive = repeat_position,
 };
 
@@ -206,9 +215,8 @@ void sse_serve(struct request *request)
     if (!request_parameter(request, "type", pattern, sizeof pattern))
         strcpy(pattern, ">");
     if (guard_pattern(&request->pass.access, pattern, why, sizeof why)) {
-        refusal_log(&request->gateway->settings, /* `why` quotes the URL */
-                    "the token does not cover the type or pattern of the event stream",
-                    head_header(request->head, "origin"), false);
+        request_log_refusal(request,
+                            "the token does not cover the type or pattern of the event stream");
         request_refuse(request, 403, "%s", why);
     } else if (!read_place(request, place, sizeof place)) {
         request_refuse(request, 400,

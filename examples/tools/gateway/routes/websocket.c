@@ -220,6 +220,9 @@ static void on_subscribe(struct client *client, const json_t *message)
     if (!subject_of(client, message, &kind, name, sizeof name))
         return;
     if (guard_subscription(&client->access, kind, name, why, sizeof why)) {
+        refusal_log(&client->gateway->settings, /* `why` quotes the client */
+                    "the token does not cover the pattern or task of the WebSocket subscription",
+                    NULL, false);
         send_refusal(client, kind, name, why);
     } else if (client->interest_count >= most &&
                !hub_find(client->gateway->hub, client, kind, name)) {
