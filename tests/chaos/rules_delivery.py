@@ -94,6 +94,9 @@ def nothing_from_before(run: Run) -> Iterator[Finding]:
         # A bus that has not reached Redis yet counts back from the servers' time, and cannot know of a step.
         start = sub.created + sum(min(step.seconds, 0) for step in run.steps
                                   if sub.created < step.at < sub.process.connected)
+        # That time is too early by the delay of the first barrier's reply, which follows the confirmation.
+        if sub.confirmed < sub.process.connected < inf:
+            start -= sub.process.connected - sub.confirmed
         for call in sub.calls:
             if sub.options.get("from") != "all" and call.position and \
                     stored_at_latest(run, call.event, call.position) < start - IN_TRANSIT_SECONDS:

@@ -163,6 +163,8 @@ PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume"
 PREFETCHED = [line + " size=1" * line.startswith("w.1 1 subscribe") for line in JOBS] + publish(3, 4, "job")
 SET_BACK = ["d.1 2.5 subscribe new t.* 0 none -", "d.1 3.5 confirmed new", *step(3.4, -2),
             *call("d.1", 4, "new", 1), *call("d.1", 4.2, "new", 2)]
+CONNECTS_LATE = [f"-d.1 {tenth / 10} tick" for tenth in range(35)]
+PAST_EVENT = ["d.1 2.5 subscribe new t.* 0 none -", *call("d.1", 4, "new", 1), *call("d.1", 4.2, "new", 2)]
 FULL = JOBS + operate(2, "limit") + publish(3, 4, "job") + attempt("w.1", 4.1, 1, "succeed", seconds=2)
 REFUSED_AT_CRASH = [*publish(4, 5, "job")[:2], "p.1 0 setting outbox.file f", *killed("p.1", 5.1),
                     gap(4, 6, "dropped", pattern="j")]
@@ -456,7 +458,9 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a past event", ["c.1 2.5 subscribe new t.* 0 none -", "c.1 3.5 confirmed new"] + call("c.1", 4, "new", 1),
      "nothing-from-before"),
     ("a step back after the first connection", SET_BACK, "nothing-from-before"),
-    ("a step back before it", SET_BACK + [f"-d.1 {tenth / 10} tick" for tenth in range(35)], ""),
+    ("a step back before it", SET_BACK + CONNECTS_LATE, ""),
+    ("a slow first barrier", PAST_EVENT + CONNECTS_LATE + ["d.1 3 confirmed new"], ""),
+    ("a quick first barrier", PAST_EVENT + CONNECTS_LATE + ["d.1 3.4 confirmed new"], "nothing-from-before"),
     ("a second entry", ["journal 17.1 stored p.1:2 3001-3"], "stored-once"),
     ("a second report", ["p.1 4 report p.1:2 1 0 -"], "outcomes-are-reported"),
     ("a drop from a roomy outbox", ["-report p.1:2", "p.1 4 report p.1:2 4 -5 -"], "outcomes-are-reported"),
