@@ -3,8 +3,8 @@
 -- further key in an ACL.
 --
 --   types:N    "low high bytes length\nTYPE\nTYPE\n": the entries from the position `low` to `high` have consecutive
---              numbers, and only these types after a channel prefix of this length. Those after `low` take at least
---              so many bytes. A complete summary reaches from the first entry of block N to the first of block N + 1.
+--              numbers, and only these types after a channel prefix of this length. `bytes` is the least size of those
+--              after `low`. A complete summary reaches from the first entry of block N to the first of block N + 1.
 --   summaries  the lowest and the highest N
 
 local BLOCK_NUMBERS = 256 -- no bundle has more events, so no block is without an entry

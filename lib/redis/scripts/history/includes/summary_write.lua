@@ -94,8 +94,8 @@ end
 
 local function pause_summary(position) paused_until = position end
 
--- A small part of a block would exceed its share of memory. So the call reads on to the end of the block, but for at
--- most a quarter more, and for at least the entry with which the next call begins, so that their summaries join.
+-- A small part of a block would exceed its share of memory. So the call reads on to the end of the block, within a
+-- quarter more bytes. It always reads the entry with which the next call begins, so that their summaries join.
 local function finish_summary(has_more)
   local last_block, allowance = block, spent / 4
   local page = newest_large >= oldest_number and 1 or 16
