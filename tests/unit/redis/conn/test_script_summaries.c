@@ -310,6 +310,20 @@ START_TEST(irregular_numbers_are_not_skipped)
 }
 END_TEST
 
+/* Merged, the two would span a second block, and hide a position that a reader asks for. */
+START_TEST(summary_of_another_block_is_replaced)
+{
+    struct read read = rare_events(false);
+    fill(10 * BLOCK, 3);
+    count_ranges(read);
+    server_command(server, "HSET t types:0 %s", ask("HGET t %s", "types:1"));
+    count_ranges(read);
+    snprintf(read.patterns, sizeof read.patterns, "nobody\n%s\n",
+             text_of(history.entries[BLOCK + 100].at));
+    compare_with_scan(&read);
+}
+END_TEST
+
 START_TEST(summaries_take_at_most_three_percent)
 {
     static const int types[] = {100, 115, 130, 145, 160, 256};
@@ -517,6 +531,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tc, summaries_of_successive_calls_join, 0, 4);
     tcase_add_test(tc, deleted_entry_stays_a_gap);
     tcase_add_test(tc, irregular_numbers_are_not_skipped);
+    tcase_add_test(tc, summary_of_another_block_is_replaced);
     tcase_add_loop_test(tc, summaries_take_at_most_three_percent, 0, 6);
     tcase_add_test(tc, heartbeat_removes_summaries_of_trimmed_entries);
     tcase_add_loop_test(tc, observers_skip_but_write_nothing, 0, 2);

@@ -31,7 +31,8 @@ end
 local function merge_with(stored)
   local low, high, size, names, is_listed = back and far or near, back and near or far, bytes, {}, {}
   local old_low, old_high, old_size = parse_summary(stored, prefix)
-  if old_low and not is_after(low, old_high) and not is_after(old_low, high) then
+  local is_own = old_low and block_of(number_of(old_low)) == block
+  if is_own and not is_after(low, old_high) and not is_after(old_low, high) then
     local starts_earlier, ends_later = is_after(old_low, low), is_after(high, old_high)
     if not starts_earlier and not ends_later then return end
     size = (low == old_high or high == old_low) and size + old_size or math.max(size, old_size)
