@@ -210,11 +210,21 @@ static void read_on(struct evb_replay *replay)
     evb_reader_start(&replay->reader);
 }
 
+/* A subscription that started live has no origin until it falls behind. If that happens during the
+ * first handshake, the server's time is unknown, and a later call sets it. */
+static void set_live_origin(struct evb_replay *replay)
+{
+    if (!replay->planned && evb_position_is_none(replay->progress.origin))
+        replay->progress.origin.ms = (uint64_t)evb_server_clock_time_ms(
+            &evb_replay_recovery(replay)->clock, replay->sub->created_ms);
+}
+
 static void on_lost(const struct evb_lost *lost, void *user)
 {
     struct evb_replay *replay = user;
     int64_t created_ms =
         evb_server_clock_time_ms(&evb_replay_recovery(replay)->clock, replay->sub->created_ms);
+    set_live_origin(replay);
     if (lost->loss == EVB_LOSS_FLUSHED && replay->from.kind == EVB_MOMENT_NOW)
         evb_progress_limit_origin(&replay->progress, (uint64_t)created_ms); /* see start.c */
     if (lost->loss == EVB_LOSS_FLUSHED || lost->loss == EVB_LOSS_ROLLED_BACK)
@@ -627,9 +637,7 @@ static void on_link_down(struct evb_partition *part)
 /* The backlog has no room for `event`, so this event and later ones are read from the history. */
 static void fall_behind(struct evb_replay *replay, const evbus_event *event)
 {
-    if (!replay->planned && evb_position_is_none(replay->progress.origin))
-        replay->progress.origin.ms = (uint64_t)evb_server_clock_time_ms(
-            &evb_replay_recovery(replay)->clock, replay->sub->created_ms);
+    set_live_origin(replay);
     evb_progress_fall_behind(&replay->progress, event);
     evb_position_store(&replay->unread, event->position);
     replay->lags = true;

@@ -692,6 +692,30 @@ START_TEST(lagging_during_a_handshake_that_fails_misses_nothing)
 }
 END_TEST
 
+/* It falls behind before the server's time is known. A rollback then removes its position, so it
+ * rereads the last minute, in which another publisher's event precedes the subscription. */
+START_TEST(lagging_during_the_first_handshake_rereads_nothing_from_before)
+{
+    static const struct late_start how = {"yes", BEFORE_BARRIER, 0, false, "", NULL};
+    keeper_put(keeper, "evbus:events:t",
+               "{\"node\":\"0123456789abcdef\",\"local\":true,\"seq\":               90,"
+               "\"eventId\":\"old\",\"type\":\"t\",\"version\":\"1.0\",\"data\":1}");
+    run_for(base, 1000);
+    evbus_queue *queue = start_late(&how, "size=1 full=lag");
+    int64_t connects = evbus_stat(bus, "connects");
+    put(2, true);
+    ck_assert(run_until(base, is_behind, NULL, suite_patience(10000)));
+    scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
+    keeper_roll_back(keeper, 3);
+    last_seq -= 3;
+    ck_assert(run_until(base, is_back, &connects, suite_patience(10000)));
+    put(4, true);
+    pull_number(queue, 7);
+    ck_assert_msg(strstr(story, "gap:rolled-back") && !strstr(story, "90 "), "%s", story);
+    evbus_queue_free(queue);
+}
+END_TEST
+
 int main(void)
 {
     Suite *suite = suite_create("replay");
@@ -710,6 +734,7 @@ int main(void)
     tcase_add_loop_test(tests, flushed_while_it_lags, 0, 2);
     tcase_add_test(tests, a_rollback_ahead_of_a_lagging_subscription_is_reported);
     tcase_add_test(tests, lagging_during_a_handshake_that_fails_misses_nothing);
+    tcase_add_test(tests, lagging_during_the_first_handshake_rereads_nothing_from_before);
     tcase_add_test(tests, a_gap_covers_the_rollback_when_no_step_is_left);
     tcase_add_loop_test(tests, a_late_start_keeps_the_order_across_a_reconnect, 0,
                         2 * (int)EVB_COUNT(late_starts));
