@@ -358,6 +358,13 @@ static void for_each_node(struct server *server, void (*act)(pid_t pid))
             act(server->others[i]->pid);
 }
 
+void server_kill_between_writes(struct server *server)
+{
+    if (server->pid)
+        process_suspend(server->pid);
+    server_kill(server);
+}
+
 static void resume(pid_t pid)
 {
     ck_assert_int_eq(kill(pid, SIGCONT), 0);

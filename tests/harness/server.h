@@ -53,6 +53,10 @@ void server_continue(struct server *server);
 void server_free(struct server *server); /* kills what runs */
 bool server_answers(struct server *server);
 
+/* Stops the server before it kills it, so that a write to its append-only file completes. Redis
+ * would replay half a transaction at its second restart. */
+void server_kill_between_writes(struct server *server);
+
 /* One command on a connection of its own, in hiredis's printf form. An integer reply, or 0 for
  * another one; -1 for an error or no answer (its text in server_error()). */
 long long server_command(struct server *server, const char *format, ...);

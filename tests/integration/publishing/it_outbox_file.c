@@ -110,7 +110,7 @@ START_TEST(killed_again_and_again)
     expect_connected(to, SOON);
     for (int i = 0; i < kills; i++) {
         if (i % 4 == 1)
-            server_kill(server);
+            server_kill_between_writes(server);
         if (i % 4 == 3)
             server_run(server);
         start_publisher(&child);
