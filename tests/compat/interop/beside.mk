@@ -85,6 +85,6 @@ check-browsers: | $(AFTER_DEPS)
 	@EVB_TEST_REAL_TIME=1 $(BUILT_WITH) tests/run.sh $(or $(ONLY),$(BROWSER_TESTS))
 
 check-beside: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) $(B)/beside_others $(B)/beside_dashboard
-	@$(BUILT_WITH) tests/run.sh beside_others beside_dashboard
+	+@$(MAKE_ALL) $(BESIDE_CHECKS:%=$(B)/%)
+	@$(BUILT_WITH) tests/run.sh $(BESIDE_CHECKS)
 .PHONY: check-beside check-browsers
