@@ -85,6 +85,6 @@ check-browsers: | $(AFTER_DEPS)
 	@EVB_TEST_REAL_TIME=1 $(BUILT_WITH) tests/run.sh $(or $(ONLY),$(BROWSER_TESTS))
 
 check-beside: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) $(BESIDE_CHECKS:%=$(B)/%)
-	@$(BUILT_WITH) tests/run.sh $(BESIDE_CHECKS)
+	+@$(MAKE_ALL) $(addprefix $(B)/,$(call programs_of,$(or $(ONLY),$(BESIDE_CHECKS))))
+	@$(BUILT_WITH) tests/run.sh $(or $(ONLY),$(BESIDE_CHECKS))
 .PHONY: check-beside check-browsers

@@ -1,5 +1,5 @@
 # The gateway's tests with llhttp, for systems where the usual build has http-parser.
-LLHTTP_TESTS = $(filter it_gateway% test_gateway%,$(TESTS)) it_canary nginx
+LLHTTP_TESTS = $(or $(ONLY),$(filter it_gateway% test_gateway%,$(TESTS)) it_canary nginx)
 LLHTTP_BUILD := $(B)/llhttp
 LLHTTP_PROGRAMS = evbus evbus-gateway $(filter $(TESTS),$(call programs_of,$(LLHTTP_TESTS)))
 LLHTTP_DOWNLOAD := $(if $(LLHTTP),,$(LLHTTP_BUILD)/package/libllhttp.pc)

@@ -22,12 +22,12 @@ check-cross-programs: lib $(B)/evbus $(EXAMPLES) gateway-program testing-program
 # The unit tests with musl as the C library. Each program that is left out has one or two tests that assume glibc: its
 # error messages, mallinfo2(), its stack size, or a hiredis that is a shared library.
 MUSL_LEFT_OUT := test_dns test_err test_link test_pool test_resp_hiredis test_shard test_target test_workers
-MUSL_TESTS = $(filter-out $(MUSL_LEFT_OUT),$(UNIT))
+MUSL_TESTS = $(or $(ONLY),$(filter-out $(MUSL_LEFT_OUT),$(UNIT)))
 check-musl: | $(AFTER_DEPS)
 	@tests/variants/platforms/sysroot.sh $(B)/musl/sysroot musl
-	+@$(call with_sysroot,$(B)/musl) TEST_LD= $(MUSL_TESTS:%=$(B)/musl/%)
+	+@$(call with_sysroot,$(B)/musl) TEST_LD= $(addprefix $(B)/musl/,$(call programs_of,$(MUSL_TESTS)))
 	@$(SHORT_RUN) B=$(B)/musl tests/run.sh $(MUSL_TESTS)
-	@echo 'Not run with musl: $(filter-out $(MUSL_TESTS),$(UNIT))'
+	@echo 'Not run with musl: $(MUSL_LEFT_OUT)'
 
 # with_sysroot FOLDER: a make that builds in FOLDER, with the compiler and libraries of FOLDER/sysroot.
 with_sysroot = PKG_CONFIG_PATH= PKG_CONFIG_LIBDIR=$(abspath $1)/sysroot/lib $(MAKE_ALL) $(if $V,,-s) B=$1 \
