@@ -15,7 +15,14 @@ concurrency:
 jobs:
   linux:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        stages: # all those of .ci/run
+          - check check-realtime check-compat check-llhttp
+          - style builds lint check-san check-chaos
+          - check-all
     # The instruction counts of `make bench-check` are those of Debian 12's compiler. Some tests create namespaces and
     # chroots, and orphaned servers need an init process.
     container:
@@ -29,6 +36,8 @@ jobs:
           fetch-depth: 0 # the compatibility tests build earlier releases
           persist-credentials: false
       - name: Run the tests
+        env:
+          STAGES: ${{ matrix.stages }}
         run: |
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
           .ci/run

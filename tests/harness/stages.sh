@@ -3,6 +3,20 @@
 times=''
 failures=''
 
+select_stages() { # select_stages NAME...: all that exist. Exits if STAGES names another.
+    local name
+    selected_stages=${STAGES:-$*}
+    unset STAGES # some tests run stages themselves
+    for name in $selected_stages; do
+        if [[ " $* " != *" $name "* ]]; then
+            echo "There is no stage \"$name\": choose STAGES from $*." >&2
+            exit 2
+        fi
+    done
+}
+
+is_selected() { [[ " $selected_stages " == *" $1 "* ]]; }
+
 record_stage() { # record_stage NAME SECONDS STATUS LIST RERUN...: LIST is the file of EVB_TEST_FAILURES
     local line
     printf -v line '%5d s  %s' "$2" "$1"

@@ -3,6 +3,7 @@
 #   binding_LANGUAGE_RELEASE   with the binding and the headers of that release
 #   programs_LANGUAGE_RELEASE  with those of this tree; also runs the program of the release's README
 # exceptions.txt lists the tests that must fail.
+# EVB_TEST_CHANGED_ONLY=yes leaves out the released tests that this tree has unchanged, because check-languages runs them.
 set -u
 . tests/harness/check.sh
 B=$(realpath "${B:-build}")
@@ -21,7 +22,9 @@ export PKG_CONFIG_PATH=$work LD_LIBRARY_PATH=$B EVBUS_LIBRARY=$B/libevbus.so.0
 #   failure  matches the line that reports a failed test, and captures the name
 #   end      matches a line that only a complete run prints
 #   run      runs the tests in the package
+#   singles  optional: a glob of the test files on which no other depends
 # What compares a package with the sources and version of its own tree, or imports Node's private modules, is left out.
+singles=
 case $language in
 cpp)
     tests=test.cpp failure='^TEST CASE: +(.*)' end='^\[doctest\] test cases: +[1-9]'
@@ -40,7 +43,7 @@ lua)
     run() { busted --lua=luajit --lpath='./?.lua' --output=TAP; }
     ;;
 node)
-    tests=test failure='^ *not ok [0-9]+ - (.*)' end='^# tests [1-9]'
+    tests=test failure='^ *not ok [0-9]+ - (.*)' end='^# tests [1-9]' singles='test/*.test.js'
     # One test assumes that a job starts within three round trips, which a busy machine does not ensure.
     await_job="/^test('a job that is being done when the bus closes/,/^});/ {
         s/let finish;/& let begin; const begun = new Promise((resolve) => (begin = resolve));/
@@ -49,18 +52,18 @@ node)
     }"
     run() { # the timeout also applies to each file as a whole
         sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d; /(toValue(/d" \
-            test/local.test.js && sed -i "$await_job" test/redis.test.js &&
+            test/local.test.js && sed -i "$await_job" test/redis.test.js && remove_unchanged &&
             echo '{"type": "module"}' >test/package.json &&
             npm install --no-save --no-package-lock --no-audit --no-fund --loglevel=error &&
             node --test --test-reporter=tap --test-timeout=120000 test/*.test.js
     }
     ;;
 python)
-    tests=tests failure='^[A-Z]+: (\w+) \(.*' end='^Ran [1-9]'
+    tests=tests failure='^[A-Z]+: (\w+) \(.*' end='^Ran [1-9]' singles='tests/test_*.py'
     export PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1
     run() {
         rm tests/test_header.py && sed -i 's/def test_every_option_of_the_library_is_a_keyword/def left_out/' tests/*.py &&
-            PYTHONPATH=$PWD python3 -m unittest discover -s tests
+            remove_unchanged && PYTHONPATH=$PWD python3 -m unittest discover -s tests
     }
     ;;
 rust)
@@ -77,6 +80,25 @@ assemble() { # the package of $source, with the tests of the release and the doc
         (cd "$released/examples/$language" && cp -a --parents $tests ./*.md "$package") &&
         printf 'Name: evbus\nDescription: evbus\nVersion: 0\nCflags: -I%s\nLibs: -L%s -levbus\n' \
             "$source/include" "$B" >"$work/evbus.pc"
+}
+
+changed_files() { # the release's test files that differ from this tree's, except one that is left out anyway
+    # shellcheck disable=SC2086
+    (cd "$released/examples/$language" && find $tests -type f ! -name test_header.py) | while read -r file; do
+        cmp -s "$released/examples/$language/$file" "examples/$language/$file" || echo "$file"
+    done
+}
+
+remove_unchanged() { # in the package; nothing if a file that others use has changed
+    local file
+    [ -n "${EVB_TEST_CHANGED_ONLY-}" ] || return 0
+    for file in $changed; do
+        # shellcheck disable=SC2053
+        [[ $file == $singles ]] || return 0
+    done
+    for file in $singles; do
+        grep -qxF "$file" <<<"$changed" || rm "$file"
+    done
 }
 
 listed() { # the names of the tests for this language and release
@@ -105,7 +127,12 @@ run_tests() {
 }
 
 assemble || exit 1
-check "the $language tests of $release" run_tests
+changed=$(changed_files)
+if [ -n "${EVB_TEST_CHANGED_ONLY-}" ] && [ -z "$changed" ]; then
+    skip "the $language tests of $release" "they equal this tree's, which language_$language runs"
+else
+    check "the $language tests of $release" run_tests
+fi
 [ "$kind" = binding ] ||
     check "the $language program of $release's README" env README_TREE="$released" tests/harness/readme.sh "$language"
 summary
