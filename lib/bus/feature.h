@@ -49,6 +49,9 @@ struct evb_feature {
     /* A partition has connected. `away_us`: Unix time when the outage began; 0: no outage. */
     void (*link_up)(struct evb_partition *part, int64_t away_us);
     void (*link_down)(struct evb_partition *part);
+    /* The recovery has reached a limit, and is about to skip the stored events after its cursor.
+     * `prefers_gap`: the program has set a limit. */
+    void (*recovery_ends)(struct evb_partition *part, bool prefers_gap);
     /* The server has reported its time and the extent of the history. */
     void (*heartbeat)(struct evbus *bus);
     /* A partition has confirmed or refused the channel of this pattern. progress() follows. */

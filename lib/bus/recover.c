@@ -6,6 +6,7 @@
 #include "base/json_write.h"
 #include "base/plural.h"
 #include "bus/deliver.h"
+#include "bus/feature.h"
 #include "bus/interest.h"
 #include "bus/receive.h"
 #include <stdio.h>
@@ -320,9 +321,22 @@ static const char *lost_group_type(struct evb_text channel, void *user)
     return has_member ? NULL : type;
 }
 
+/* The default limits only keep the recovery from delaying live events. */
+static bool hand_over(void *user)
+{
+    struct evb_partition *part = user;
+    const evbus_config *config = part->bus->config;
+    bool prefers_gap = evb_config_is_set(config, EVB_CFG_RECOVERY_MAX_EVENTS) ||
+                       evb_config_is_set(config, EVB_CFG_RECOVERY_MAX_TIME);
+    evb_seen_lost(&part->seen, EVB_SEEN_KEPT, evb_clock_mono_ms()); /* see on_gap() */
+    EVB_FEATURES(recovery_ends, feature)
+        feature->recovery_ends(part, prefers_gap);
+    return !any_sub(part, evb_receive_reads_for);
+}
+
 /* open.c adds `answers` and `rolled_back`. */
 const struct evb_recovery_hooks evb_recover_hooks = {
-    on_entry, on_held, on_gap, on_live, NULL, wants, room, NULL, lost_group_type};
+    on_entry, on_held, on_gap, on_live, NULL, wants, room, NULL, lost_group_type, hand_over};
 
 /* A group with a pattern is fed from the history. */
 static bool depends_on_history(const struct evb_partition *part, const evbus_sub *sub)

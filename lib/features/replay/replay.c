@@ -14,6 +14,7 @@
 #include "features/dropped/drop_gap.h"
 #include "features/replay/replay_final.h"
 #include "features/replay/replay_lag.h"
+#include "features/replay/replay_recovery.h"
 #include "features/replay/replay_resumable.h"
 #include "features/replay/start.h"
 #include "local/follow_up.h"
@@ -51,16 +52,6 @@ static void let_go(struct evb_replay *replay)
     evb_list_remove(&replay->awake);
     evb_replay_set_replaying(replay, false);
     evb_sub_unref(replay->sub);
-}
-
-/* True: the bus has found a loss or skipped entries since the last call. */
-static bool notice_bus_gaps(struct evb_replay *replay)
-{
-    bool any = replay->gaps != evb_replay_recovery(replay)->gaps;
-    replay->gaps = evb_replay_recovery(replay)->gaps;
-    if (any)
-        evb_progress_expect_duplicates(&replay->progress);
-    return any;
 }
 
 /* ---- delivering ---- */
@@ -188,43 +179,12 @@ static void on_handled(evbus_sub *sub, uint64_t key, struct evb_input *input)
 
 /* ---- reading ---- */
 
-/* The holder of a lease must not wait behind thousands of others. Handlers on the loop would block
- * it for the pages of all who share a read. Without a readable history, live events that arrive
- * before the turn would be lost. */
-static bool takes_turns(const struct evb_replay *replay)
-{
-    int delivery = replay->sub->deliver;
-    return !replay->holder && !replay->starts_live &&
-           (delivery == EVB_DELIVER_QUEUE || delivery == EVB_DELIVER_WORKERS);
-}
-
-static void read_on(struct evb_replay *replay)
-{
-    replay->polls = evb_replay_is_starved(replay);
-    replay->blind = false;
-    notice_bus_gaps(replay);
-    evb_replay_activate(replay);
-    if (takes_turns(replay))
-        evb_reader_use_queue(&replay->reader, evb_redis_reads(&replay->part->redis),
-                             replay->part->prefix, replay->sub->entry->pattern);
-    evb_reader_start(&replay->reader);
-}
-
-/* A subscription that started live has no origin until it falls behind. If that happens during the
- * first handshake, the server's time is unknown, and a later call sets it. */
-static void set_live_origin(struct evb_replay *replay)
-{
-    if (!replay->planned && evb_position_is_none(replay->progress.origin))
-        replay->progress.origin.ms = (uint64_t)evb_server_clock_time_ms(
-            &evb_replay_recovery(replay)->clock, replay->sub->created_ms);
-}
-
 static void on_lost(const struct evb_lost *lost, void *user)
 {
     struct evb_replay *replay = user;
     int64_t created_ms =
         evb_server_clock_time_ms(&evb_replay_recovery(replay)->clock, replay->sub->created_ms);
-    set_live_origin(replay);
+    evb_replay_set_live_origin(replay);
     if (lost->loss == EVB_LOSS_FLUSHED && replay->from.kind == EVB_MOMENT_NOW)
         evb_progress_limit_origin(&replay->progress, (uint64_t)created_ms); /* see start.c */
     if (lost->loss == EVB_LOSS_FLUSHED || lost->loss == EVB_LOSS_ROLLED_BACK)
@@ -340,7 +300,7 @@ static void on_live(void *user)
     replay->proofs = evb_replay_recovery(replay)->proofs;
     replay->progress.barrier_ms = evb_replay_facts(replay)->server_ms;
     replay->polls = replay->polls || evb_replay_is_starved(replay);
-    notice_bus_gaps(replay);
+    evb_replay_notice_gaps(replay);
     evb_position_store(&replay->unread, (struct evb_position){0, 0});
     bool lagged = replay->lags;
     replay->lags = false;
@@ -379,7 +339,7 @@ static void on_latest(const char *error, void *user)
     if (error)
         evb_replay_report_unread(replay, EVB_LOSS_REFUSED, error, (int64_t)latest->at.ms);
     evb_progress_start(&replay->progress, &(struct evb_checkpoint){latest->at, latest->epoch});
-    read_on(replay);
+    evb_replay_read_on(replay);
 }
 
 static const char *wants(struct evb_buf *patterns, void *user)
@@ -467,7 +427,7 @@ static void seek(struct evb_replay *replay)
     replay->has_sought = true;
     if (progress->checkpoints && asked)
         evb_bus_progress(bus_of(replay)); /* there is a first checkpoint to save */
-    read_on(replay);
+    evb_replay_read_on(replay);
 }
 
 /* A subscription with checkpoints keeps its position, and resumes there if the history returns. A
@@ -496,11 +456,11 @@ static void look_at_joined(struct evb_replay *replay)
     if (!evb_redis_has_history(&replay->part->redis)) {
         replay->polls = false;
         evb_progress_follow_bus(&replay->progress);
-    } else if (notice_bus_gaps(replay) ||
+    } else if (evb_replay_notice_gaps(replay) ||
                evb_progress_has_history_restarted(&replay->progress, evb_replay_facts(replay)) ||
                (replay->polls && (more || !evb_replay_is_starved(replay)))) {
         evb_progress_fall_behind(&replay->progress, NULL);
-        read_on(replay);
+        evb_replay_read_on(replay);
     } else if (evb_replay_recovery(replay)->proofs - replay->proofs >= 2 && !replay->polls) {
         evb_progress_follow_bus(&replay->progress);
     }
@@ -541,7 +501,7 @@ static void settle_doubt(struct evb_replay *replay)
     if (stepped && progress->checkpoints && evb_progress_is_live(progress) &&
         has_bus_events(progress)) {
         evb_progress_fall_behind(progress, NULL);
-        read_on(replay);
+        evb_replay_read_on(replay);
     }
 }
 
@@ -637,12 +597,12 @@ static void on_link_down(struct evb_partition *part)
 /* The backlog has no room for `event`, so this event and later ones are read from the history. */
 static void fall_behind(struct evb_replay *replay, const evbus_event *event)
 {
-    set_live_origin(replay);
+    evb_replay_set_live_origin(replay);
     evb_progress_fall_behind(&replay->progress, event);
     evb_position_store(&replay->unread, event->position);
     replay->lags = true;
     evb_sub_lag(replay->sub, true);
-    read_on(replay);
+    evb_replay_read_on(replay);
 }
 
 /* A closing bus delivers only its own events, and offers other events as repeats. Once an event is
@@ -667,9 +627,9 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
         return false;
     if (evb_bus_is_draining(bus) && is_left_to_next_process(sub, event))
         return false;
-    if (notice_bus_gaps(replay) && progress->state == EVB_PROGRESS_JOINED) {
+    if (evb_replay_notice_gaps(replay) && progress->state == EVB_PROGRESS_JOINED) {
         evb_progress_fall_behind(progress, NULL); /* the bus may have skipped stored events */
-        read_on(replay);
+        evb_replay_read_on(replay);
     }
     if (!evb_progress_is_live(progress) && !replay->blind) {
         evb_reader_hold(&replay->reader, event); /* if not held, a later page has the event */
@@ -984,6 +944,7 @@ const struct evb_feature evb_feature_replay = {.gauges = evb_replay_gauges,
                                                .open = open_replays,
                                                .link_up = on_link_up,
                                                .link_down = on_link_down,
+                                               .recovery_ends = evb_replay_continue_recovery,
                                                .heartbeat = on_heartbeat,
                                                .decided = on_decided,
                                                .progress = look,

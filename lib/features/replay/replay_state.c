@@ -49,6 +49,49 @@ void evb_replay_activate(struct evb_replay *replay)
     bus->has_readers = true;
 }
 
+bool evb_replay_notice_gaps(struct evb_replay *replay)
+{
+    bool any = replay->gaps != evb_replay_recovery(replay)->gaps;
+    replay->gaps = evb_replay_recovery(replay)->gaps;
+    if (any)
+        evb_progress_expect_duplicates(&replay->progress);
+    return any;
+}
+
+/* The holder of a lease must not wait behind thousands of others. Handlers on the loop would block
+ * it for the pages of all who share a read. Without a readable history, live events that arrive
+ * before the turn would be lost. */
+static bool takes_turns(const struct evb_replay *replay)
+{
+    int delivery = replay->sub->deliver;
+    return !replay->holder && !replay->starts_live &&
+           (delivery == EVB_DELIVER_QUEUE || delivery == EVB_DELIVER_WORKERS);
+}
+
+void evb_replay_share_reads(struct evb_replay *replay)
+{
+    evb_reader_use_queue(&replay->reader, evb_redis_reads(&replay->part->redis),
+                         replay->part->prefix, replay->sub->entry->pattern);
+}
+
+void evb_replay_read_on(struct evb_replay *replay)
+{
+    replay->polls = evb_replay_is_starved(replay);
+    replay->blind = false;
+    evb_replay_notice_gaps(replay);
+    evb_replay_activate(replay);
+    if (takes_turns(replay))
+        evb_replay_share_reads(replay);
+    evb_reader_start(&replay->reader);
+}
+
+void evb_replay_set_live_origin(struct evb_replay *replay)
+{
+    if (!replay->planned && evb_position_is_none(replay->progress.origin))
+        replay->progress.origin.ms = (uint64_t)evb_server_clock_time_ms(
+            &evb_replay_recovery(replay)->clock, replay->sub->created_ms);
+}
+
 struct evb_position evb_replay_start_position(const struct evb_replay *replay)
 {
     struct evb_moment from = replay->from;

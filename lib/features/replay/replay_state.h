@@ -1,6 +1,6 @@
 /*
- * replay_state.h - the state of a subscription that reads one partition's history, which replay.c
- * and replay_resumable.c share. Loop only, except the inline functions.
+ * replay_state.h - the state of a subscription that reads one partition's history, which the
+ * files replay*.c share. Loop only, except the inline functions.
  */
 #ifndef EVB_REPLAY_STATE_H
 #define EVB_REPLAY_STATE_H
@@ -109,6 +109,15 @@ void evb_replay_wake(struct evb_replay *replay);
 void evb_replay_advance_soon(const evbus_sub *sub);
 /* Sets the replaying flag, and adds the replay to the bus's list. */
 void evb_replay_activate(struct evb_replay *replay);
+/* True: the bus has found a loss or skipped entries since the last call. */
+bool evb_replay_notice_gaps(struct evb_replay *replay);
+/* From the next start on, the reader takes turns with others, and shares their pages. */
+void evb_replay_share_reads(struct evb_replay *replay);
+/* Activates the replay, and starts reading at its cursor. */
+void evb_replay_read_on(struct evb_replay *replay);
+/* A subscription that started live has no origin until it falls behind. If that happens during the
+ * first handshake, the server's time is unknown, and a later call sets it. */
+void evb_replay_set_live_origin(struct evb_replay *replay);
 /* The start position that the option `from` specifies. */
 struct evb_position evb_replay_start_position(const struct evb_replay *replay);
 /* Reports a gap. `reason` defaults to the standard text of the cause, and `to_ms` to now. */

@@ -65,6 +65,12 @@ static bool beyond_limits(struct evb_recovery *recovery, bool wanted)
     bool events = wanted && recovery->entries >= recovery->set.max_events;
     if (!events && took_ms < recovery->set.max_ms)
         return false;
+
+    if (recovery->hooks->hand_over && recovery->hooks->hand_over(recovery->user)) {
+        skip_rest(recovery);
+        return true;
+    }
+
     if (events)
         snprintf(why, sizeof why, "more than recovery.max.events (%lld) were missed",
                  (long long)recovery->set.max_events);

@@ -32,6 +32,9 @@ struct evb_recovery_hooks {
     /* Redis has lost a group of this channel. Returns its type, within `channel`, if that needs a
      * gap; else NULL. May be NULL. */
     const char *(*lost_group_type)(struct evb_text channel, void *user);
+    /* A limit is reached, and the entries after the cursor will be skipped. True: no subscription
+     * depends on them any more, so that is no gap. May be NULL. */
+    bool (*hand_over)(void *user);
 };
 
 struct evb_recovery_settings {
