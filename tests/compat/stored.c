@@ -3,6 +3,7 @@
  * an outbox file. The program's name selects the release: stored_RELEASE. main() lists the cases by
  * the oldest release that has their feature.
  */
+#include "harness/bus.h"
 #include "harness/clock.h"
 #include "harness/cluster.h"
 #include "harness/stream.h"
@@ -919,6 +920,90 @@ START_TEST(stamps_in_a_sharded_cluster)
 }
 END_TEST
 
+/* ---- the history's limits and summaries ---- */
+
+static void await_in_status_report(const char *text)
+{
+    evbus *observer = server_bus(server, "bus.role", "observer", NULL);
+    expect_connected(observer, FAST_MS);
+    bool has = false;
+    for (struct wait w = wait_for(FAST_MS); !has;) {
+        ck_assert_msg(wait_more(&w), "no report has %s", text);
+        char *reports = evbus_services_json(observer, 500);
+        has = reports && strstr(reports, text);
+        evbus_string_free(reports);
+    }
+    bus_end(observer);
+}
+
+/* Each version records a part of the limits. Then both apply all of them without any setting. */
+START_TEST(recorded_limits)
+{
+    struct child member;
+    setup(_i, false);
+    server_command(server, "XADD " STREAM_KEY " %lld-1 c evbus:events:old e x",
+                   (long long)now_wall_us() / 1000 - 5LL * HOUR_MS);
+    start(&member, first_kind, "history.ttl=8d history.max.bytes=1GiB");
+    finish(&member);
+    start(&member, second_kind, "history.max.events=2000000");
+    finish(&member);
+
+    for (int i = 0; i < 2; i++) {
+        start(&member, directions[_i][i], "");
+        await_in_status_report("{\"history.ttl\":\"192h\",\"history.max.events\":\"2000000\","
+                               "\"history.max.bytes\":\"1GiB\"}");
+        finish(&member);
+        ck_assert_int_eq(server_command(server, "XLEN " STREAM_KEY), 1);
+    }
+    teardown();
+}
+END_TEST
+
+/* Reads the three events of the type "rare", and returns how many XRANGE calls that took. */
+static int count_reads_for_rare_events(const char *kind)
+{
+    static const char label[] = "cmdstat_xrange:calls=";
+    struct child reader;
+    start(&reader, kind, "");
+    ck_assert_int_eq(server_command(server, "CONFIG RESETSTAT"), 0);
+    tell(&reader, "sub rare ok rare from=all");
+    expect_in_order(&reader, "rare", 1, 3);
+    finish(&reader);
+
+    char *stats = server_text(server, "INFO commandstats");
+    const char *calls = strstr(stats, label);
+    ck_assert_ptr_nonnull(calls);
+    int count = atoi(calls + strlen(label));
+    free(stats);
+    return count;
+}
+
+/* One version summarizes the history. The other skips the blocks without a wanted type, and
+ * removes the summaries of trimmed events. */
+START_TEST(summaries)
+{
+    struct child member;
+    setup(_i, false);
+    start(&member, first_kind, "");
+    for (int n = 1; n <= 3; n++) {
+        tell(&member, "publish common 1 2000 0");
+        tell(&member, "publish rare %d %d 0", n, n);
+    }
+    finish(&member);
+
+    int scanning = count_reads_for_rare_events(first_kind);
+    ck_assert(reply_has("HKEYS " STREAM_STATE, "types:"));
+    ck_assert_int_lt(count_reads_for_rare_events(second_kind), scanning / 3);
+
+    ck_assert_int_gt(server_command(server, "XTRIM " STREAM_KEY " MAXLEN 0"), 0);
+    start(&member, second_kind, "");
+    await_count(server, "HEXISTS " STREAM_STATE " summaries", 0);
+    ck_assert(!reply_has("HKEYS " STREAM_STATE, "types:"));
+    finish(&member);
+    teardown();
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
@@ -970,5 +1055,9 @@ int main(int argc, char **argv)
         add(suite, "stamps_in_a_sharded_cluster", stamps_in_a_sharded_cluster, 4);
     if (release_is_at_least("0.12.0"))
         add(suite, "outbox_directory", outbox_directory, 2);
+    if (release_is_at_least("0.13.0")) {
+        add(suite, "recorded_limits", recorded_limits, 2);
+        add(suite, "summaries", summaries, 2);
+    }
     return suite_run(suite, argc, argv);
 }
