@@ -1,0 +1,91 @@
+/* limit_groups.c - how long failed and waiting jobs last, on memory:// and in simulated time. */
+#include "harness/bus.h"
+#include "harness/must.h"
+#include "harness/soon.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include "limits/scenario.h"
+#include <evbus_test.h>
+
+#define URL "memory://limits"
+
+enum { RETRIES = 5, DEAD_TTL = 14 * DAY, GROUP_TTL = 24 * HOUR };
+
+static atomic_int attempts;
+static atomic_bool is_repaired;
+
+static void advance(int ms)
+{
+    must(evbus_memory_advance(ms) == 0);
+}
+
+static int fail_until_repaired(evbus_sub *sub, evbus_event *job, void *tally)
+{
+    attempts++;
+    return is_repaired ? tally_handle(sub, job, tally) : -1;
+}
+
+static int keep_letter(evbus_sub *sub, evbus_event *letter, void *user)
+{
+    evbus_event **kept = user;
+    (void)sub;
+    *kept = evbus_event_ref(letter);
+    return 0;
+}
+
+START_TEST(job_fails)
+{
+    struct tally tally = {.handler_us = HANDLER_US};
+    evbus_event *letter = NULL;
+    evbus *bus = open_bus(URL, NULL);
+    struct source source = {.bus = bus, .type = "job", .bytes = SMALL};
+    must_subscribe(bus, "job.dead", NULL, keep_letter, &letter);
+    must_subscribe(bus, "job", "group=g", fail_until_repaired, &tally);
+
+    source_publish(&source, 1);
+    advance(0);
+    ck_assert_int_eq(attempts, 1);
+    advance(2 * SECOND);
+    ck_assert_int_eq(attempts, 2);
+    advance(MINUTE);
+    ck_assert_int_eq(attempts, 1 + RETRIES);
+    ck_assert_ptr_nonnull(letter);
+
+    advance(NEAR(DEAD_TTL));
+    is_repaired = true;
+    must(evbus_dead_retry(bus, letter, SOON) == 1);
+    tally_expect(&tally, 1);
+    evbus_event_unref(letter);
+    bus_end(bus);
+}
+END_TEST
+
+START_TEST(all_workers_are_stopped)
+{
+    enum { ROUNDS = 100, JOBS_A_ROUND = 20 };
+    struct tally tally = {.handler_us = HANDLER_US};
+    struct source source = {.bus = open_bus(URL, NULL), .type = "job", .bytes = SMALL};
+    evbus *worker = open_bus(URL, NULL);
+    must_subscribe(worker, "job", "group=g", tally_handle, &tally);
+    must_close(worker);
+
+    for (int round = 0; round < ROUNDS; round++) {
+        source_publish(&source, JOBS_A_ROUND);
+        advance(NEAR(GROUP_TTL) / ROUNDS);
+    }
+
+    worker = open_bus(URL, NULL);
+    must_subscribe(worker, "job", "group=g", tally_handle, &tally);
+    tally_expect(&tally, source.count);
+    bus_end(worker);
+    bus_end(source.bus);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("limits of groups");
+    suite_add(suite, NULL, job_fails, CASE_SECONDS);
+    suite_add(suite, NULL, all_workers_are_stopped, CASE_SECONDS);
+    return suite_run(suite, argc, argv);
+}
