@@ -10,10 +10,12 @@
 #include <string.h>
 #include <sys/un.h>
 #include <time.h>
+#include <unistd.h>
 
 struct evbus_test { /* fixed after start */
     char folder[80], path[100], hidden[100], url[120];
     int listener;
+    pid_t owner; /* the process that has the server's thread */
     struct evb_store_server *server;
 };
 
@@ -34,14 +36,27 @@ static struct evb_activity wait_idle(int64_t step_ms, void *server)
     return evb_store_server_wait_idle(server);
 }
 
+/* Also writes the error to standard error. Most controls return nothing, and a test would pass
+ * without its fault. */
+static int check_process(const evbus_test *redis)
+{
+    if (redis->owner == getpid())
+        return 0;
+    evbus_set_error(EVBUS_EFORK, "the test server belongs to the parent process: start it after "
+                                 "fork(); with Check, in a checked fixture");
+    fprintf(stderr, "libevbus: %s\n", evbus_last_error());
+    return EVBUS_EFORK;
+}
+
 int evbus_test_advance(evbus_test *redis, int64_t ms)
 {
-    return redis ? evb_advance(&host, ms, wait_idle, redis->server) : EVBUS_EINVAL;
+    int error = redis ? check_process(redis) : EVBUS_EINVAL;
+    return error ? error : evb_advance(&host, ms, wait_idle, redis->server);
 }
 
 void evbus_test_set(evbus_test *redis, int state)
 {
-    if (!redis)
+    if (!redis || check_process(redis) != 0)
         return;
     if (state == EVBUS_TEST_AWAY)
         rename(redis->path, redis->hidden);
@@ -52,13 +67,13 @@ void evbus_test_set(evbus_test *redis, int state)
 
 void evbus_test_delay(evbus_test *redis, int64_t ms)
 {
-    if (redis)
+    if (redis && check_process(redis) == 0)
         evb_store_server_inject(redis->server, EVB_MEMORY_DELAY_MS, ms > 0 ? ms : 0);
 }
 
 void evbus_test_lose_answers(evbus_test *redis, int count)
 {
-    if (redis)
+    if (redis && check_process(redis) == 0)
         evb_store_server_inject(redis->server, EVB_MEMORY_LOST_ANSWERS, count);
 }
 
@@ -95,6 +110,7 @@ evbus_test *evbus_test_start(void)
     if (!redis)
         return NULL;
     redis->listener = -1;
+    redis->owner = getpid();
     if (listen_at(redis) && (redis->server = evb_store_server_start(&host, redis->listener)))
         return redis;
     evbus_test_stop(redis);
@@ -104,7 +120,7 @@ evbus_test *evbus_test_start(void)
 void evbus_test_stop(evbus_test *redis)
 {
     int error = errno;
-    if (!redis)
+    if (!redis || redis->owner != getpid()) /* the parent still uses the server */
         return;
     if (redis->server)
         evb_store_server_stop(redis->server);

@@ -3,6 +3,7 @@
 #include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/check.h"
+#include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <event2/event.h>
@@ -17,6 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 enum { SECOND_MS = 1000, MINUTE_MS = 60 * SECOND_MS };
@@ -404,6 +406,44 @@ START_TEST(leaves_nothing)
 }
 END_TEST
 
+static bool has_named_the_fixture(void)
+{
+    bool has_failed = evbus_last_code() == EVBUS_EFORK && strstr(evbus_last_error(), "checked fix");
+    evbus_set_error(EVBUS_EINVAL, "an earlier error");
+    return has_failed;
+}
+
+static int use_inherited_server(void)
+{
+    int failures = evbus_test_advance(redis, 1) == EVBUS_EFORK && has_named_the_fixture();
+    evbus_test_set(redis, EVBUS_TEST_AWAY);
+    failures += has_named_the_fixture();
+    evbus_test_delay(redis, 1);
+    failures += has_named_the_fixture();
+    evbus_test_lose_answers(redis, 1);
+    failures += has_named_the_fixture();
+
+    redisContext *client = redisConnectUnix(evbus_test_url(redis) + strlen("unix://"));
+    bool is_served = redisCommand(client, "PING") != NULL;
+    evbus_test_stop(redis);
+    return failures == 4 && is_served ? 0 : 1;
+}
+
+START_TEST(forked_child_is_refused_and_leaves_the_server_running)
+{
+    int status;
+    pid_t child = fork();
+    if (child == 0)
+        _exit(use_inherited_server());
+    ck_assert_int_eq(waitpid(child, &status, 0), child);
+    ck_assert_int_eq(status, 0);
+
+    evbus *bus = evbus_open_url(evbus_test_url(redis), NULL);
+    expect_connected(bus, SOON);
+    bus_end(bus);
+}
+END_TEST
+
 /* As after a start that failed. */
 START_TEST(none)
 {
@@ -438,6 +478,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, other_clients);
     tcase_add_test(tests, readers_take_turns);
     tcase_add_test(tests, leaves_nothing);
+    tcase_add_test(tests, forked_child_is_refused_and_leaves_the_server_running);
     tcase_add_test(tests, none);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
