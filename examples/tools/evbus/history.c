@@ -1,6 +1,7 @@
 /* history.c - evbus history: events that were, or the trace of one correlation id. Main thread. */
 #include "cli.h"
 #include "print.h"
+#include "scheduled.h"
 #include "search.h"
 #include "trace.h"
 #include <stdio.h>
@@ -86,13 +87,21 @@ static int nothing(const struct cli *cli, const struct history *history)
     return CLI_OK;
 }
 
+static void print_envelope(const struct history *history, evbus_event *event)
+{
+    if (history->waiting && !history->file)
+        scheduled_print_json(stdout, event);
+    else
+        print_json(stdout, event);
+}
+
 /* Oldest first, as a log is read. */
 static int print_list(const struct cli *cli, const struct history *history, const evbus_list *list)
 {
     int count = evbus_list_count(list);
     for (int i = count - 1; i >= 0; i--) {
         if (cli->json)
-            print_json(stdout, evbus_list_at(list, i));
+            print_envelope(history, evbus_list_at(list, i));
         else
             print_line(stdout, evbus_list_at(list, i), cli->colour);
     }
@@ -121,7 +130,7 @@ static int print_flow(const struct cli *cli, const struct history *history, stru
     if (!cli->json)
         trace_print(stdout, first, print_width());
     for (size_t i = 0; cli->json && i < flow->count; i++)
-        print_json(stdout, flow->steps[i].event);
+        print_envelope(history, flow->steps[i].event);
     if (!cli->json && flow->count > 1 && !records_causes(flow))
         cli_note(cli, "no event records its cause: if handlers published some of them, check that "
                       "their services have correlation.inherit=yes");

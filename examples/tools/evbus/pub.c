@@ -10,6 +10,7 @@
 #include "portable.h"
 #include "print.h"
 #include "progress.h"
+#include "scheduled.h"
 #include "signals.h"
 #include <errno.h>
 #include <inttypes.h>
@@ -301,7 +302,12 @@ static void print_report(struct pub *pub, const evbus_event *event)
 static evbus_event *parse_envelope(const struct pub *pub, const char *text, size_t length)
 {
     int64_t before_us = (int64_t)time(NULL) * 1000000;
-    evbus_event *event = evbus_event_from_json(text, length);
+    bool is_scheduled;
+    evbus_event *event = scheduled_parse(text, length, &is_scheduled);
+    if (event && is_scheduled && evbus_event_set_due_us(event, evbus_event_time_us(event)) != 0) {
+        evbus_event_unref(event);
+        return NULL;
+    }
     if (!event || evbus_event_time_us(event) < before_us)
         return event;
     const char *written = evbus_event_attr(event, "timestamp");
@@ -709,7 +715,7 @@ const struct cli_command cli_pub = {
     .summary = "Publish an event",
     .notes = "The command exits when Redis has acknowledged every event.\n"
              "--envelope reads JSON objects, one after another or in an array, and keeps their\n"
-             "type, ID, time and attributes.\n"
+             "type, ID, time and attributes. It schedules events from history --waiting.\n"
              "\n"
              "Examples:\n"
              "  evbus pub task.created '{\"id\":7}'\n"

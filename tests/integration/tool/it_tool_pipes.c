@@ -160,6 +160,53 @@ START_TEST(ignored_input_is_reported_and_left)
 }
 END_TEST
 
+#define WAITING "history -W 60 --waiting --json"
+
+static const char *const formats[] = {"", "-X wire.format=cloudevents",
+                                      "-X wire.time=unix -X wire.attributes=beside"};
+
+/* Another key.prefix stands for the other server. */
+START_TEST(scheduled_events_are_copied_with_their_due_times)
+{
+    setenv("FORMAT", formats[_i], 1);
+    expect("$PUB $FORMAT --delay 7d --id week --attr a=1 t '{\"evbusscheduled\":true}' &&"
+           "$PUB $FORMAT --delay 30d --id month t",
+           0, "", NULL);
+    expect("$E " WAITING " | $PUB -X key.prefix=new: --envelope -l", 0, "", NULL);
+    expect("show() { $E \"$@\" " WAITING " | sed 's/\"node\":\"[0-9a-f]*\"//'; };"
+           "[ \"$(show)\" = \"$(show -X key.prefix=new:)\" ] && show | grep -c 'true}$'",
+           0, "2\n", NULL);
+    expect("$E -X key.prefix=new: history -W 60", 0, "", "no events");
+}
+END_TEST
+
+#define FUTURE "\"eventId\":\"e\",\"type\":\"t\",\"timestamp\":\"2031-01-02T03:04:05.678Z\""
+#define PAST   "\"eventId\":\"e\",\"type\":\"t\",\"timestamp\":\"2021-01-02T03:04:05.678Z\""
+
+static const struct {
+    const char *envelope, *options, *list, *ending;
+} marks[] = {
+    {"{ \"evbusscheduled\" : true ,\n" FUTURE ",\"data\":1}", "", "--waiting",
+     "\"e\",\"data\":1,\"evbusscheduled\":true}"},
+    {"{" FUTURE ",\"data\":\"\\\"}\" ,\n\"evbusscheduled\":true\n}", "", "--waiting",
+     "\"e\",\"data\":\"\\\"}\",\"evbusscheduled\":true}"},
+    {"{" FUTURE ",\"evbusscheduled\":true,\"data\":1}", "--delay 0s", "", "\"e\",\"data\":1,"},
+    {"{" PAST ",\"evbusscheduled\":true,\"data\":1}", "", "", "\"e\",\"data\":1,"},
+    {"{" FUTURE ",\"data\":1}", "", "", "\"e\",\"data\":1,"},
+    {"{" FUTURE ",\"attrs\":{\"evbusscheduled\":true},\"data\":1}", "", "", "true},\"data\":1,"},
+    {"{" FUTURE ",\"evbusscheduled\":false,\"data\":1}", "", "", "false},\"data\":1,"},
+};
+
+START_TEST(only_the_top_level_mark_schedules_an_envelope)
+{
+    setenv("ENVELOPE", marks[_i].envelope, 1);
+    setenv("OPTIONS", marks[_i].options, 1);
+    setenv("LIST", marks[_i].list, 1);
+    expect("printf %s \"$ENVELOPE\" | $PUB --envelope $OPTIONS", 0, "", NULL);
+    expect("$E history -W 60 --json $LIST", 0, marks[_i].ending, NULL);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("tool, pipes");
@@ -174,6 +221,10 @@ int main(int argc, char **argv)
     tcase_add_test(tests, job_that_times_out_is_retried_and_dead_lettered);
     tcase_add_test(tests, reading_stops_at_the_size_limit);
     tcase_add_test(tests, ignored_input_is_reported_and_left);
+    tcase_add_loop_test(tests, scheduled_events_are_copied_with_their_due_times, 0,
+                        sizeof formats / sizeof formats[0]);
+    tcase_add_loop_test(tests, only_the_top_level_mark_schedules_an_envelope, 0,
+                        sizeof marks / sizeof marks[0]);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }
