@@ -129,6 +129,7 @@ struct evb_drop { /* all pointers are borrowed, and may be NULL */
     int64_t size, max_bytes;  /* of the event that arrived at a backlog, and that backlog's limit */
 
     const evbus_event *failed; /* the event that a handler or consumer has failed with */
+    const evbus_event *letter; /* the dead letter, if there is no `failed` */
 };
 
 void evb_drop(struct evb_metrics *metrics, const struct evb_drop *drop);

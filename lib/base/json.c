@@ -394,6 +394,8 @@ void evb_text_tame(char *text)
             *p = '?';
         else if (lead == 0xc2 && (unsigned char)p[1] < 0xa0)
             *p = p[1] = '?';
+        else if (lead == 0xe2 && (!memcmp(p, "\xe2\x80\xa8", 3) || !memcmp(p, "\xe2\x80\xa9", 3)))
+            *p = p[1] = p[2] = '?';
         else
             p += length - 1;
     }

@@ -35,7 +35,7 @@ bool evb_text_good(const char *text, size_t length, bool lines);
 /* The length of the UTF-8 character at `text`, which is not at its end; 0: it is invalid. */
 size_t evb_text_step(const char *text);
 /* Makes foreign words fit for a line on a terminal: control characters, U+0080 to U+009F among
- * them, and bytes that are no UTF-8 become question marks. */
+ * them, the line breaks U+2028 and U+2029, and bytes that are no UTF-8 become question marks. */
 void evb_text_tame(char *text);
 
 /* Undoes the escapes of a checked string's inside, in place; answers the new length. */

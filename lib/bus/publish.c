@@ -37,6 +37,7 @@
 #include "bus/deliver.h"
 #include "bus/feature.h"
 #include "config/config.h"
+#include "event/correlation_tag.h"
 #include "event/event_cause.h"
 #include "local/accumulator.h"
 #include "local/correlation.h"
@@ -623,13 +624,15 @@ static EVB_NOINLINE int with_plan(struct evbus *bus, evbus_event *event, int tar
 }
 
 /* `sent`: EVBUS_SENT_* bits; 0: the full outbox has dropped the event. */
-static void log_published(struct evbus *bus, const evbus_event *event, int sent)
+static EVB_NOINLINE void log_published(struct evbus *bus, const evbus_event *event, int sent)
 {
+    char tag[EVB_CORRELATION_TAG];
     if (sent)
-        evb_log(&bus->log, EVBUS_LOG_DEBUG, "Event published: %s id=%s to%s%s%s%s", event->type.ptr,
-                evbus_event_id(event), sent & EVBUS_SENT_LOCAL ? " local" : "",
+        evb_log(&bus->log, EVBUS_LOG_DEBUG, "Event published: %s id=%s to%s%s%s%s%s",
+                event->type.ptr, evbus_event_id(event), sent & EVBUS_SENT_LOCAL ? " local" : "",
                 sent & EVBUS_SENT_REDIS ? " redis" : "", sent & EVBUS_SENT_OUTBOX ? " outbox" : "",
-                sent & EVBUS_SENT_BATCH ? " batch" : "");
+                sent & EVBUS_SENT_BATCH ? " batch" : "",
+                evb_correlation_tag(event, evbus_event_id(event), tag));
 }
 
 static inline int post_or_freeze(struct evbus *bus, evbus_event *event, int targets, int flags,

@@ -17,6 +17,7 @@
 #include "bus/deliver.h"
 #include "event/bundle.h"
 #include "event/codec.h"
+#include "event/correlation_tag.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -227,12 +228,19 @@ static enum evb_taken offer_repeat(struct evb_partition *part, struct evb_thread
 
 /* ---- deliver ---- */
 
+static EVB_NOINLINE void log_received(struct evbus *bus, const evbus_event *event)
+{
+    char tag[EVB_CORRELATION_TAG];
+    evb_log(&bus->log, EVBUS_LOG_DEBUG, "Event received: %s id=%s source=%s node=%s%s",
+            event->type.ptr, evbus_event_id(event), evbus_event_source(event),
+            event->node.ptr ? event->node.ptr : "",
+            evb_correlation_tag(event, evbus_event_id(event), tag));
+}
+
 void evb_receive_log(struct evbus *bus, const evbus_event *event)
 {
     if (evb_log_takes_events(&bus->log) && !evb_receive_from_self(bus, event))
-        evb_log(&bus->log, EVBUS_LOG_DEBUG, "Event received: %s id=%s source=%s node=%s",
-                event->type.ptr, evbus_event_id(event), evbus_event_source(event),
-                event->node.ptr ? event->node.ptr : "");
+        log_received(bus, event);
 }
 
 /* A closing bus still delivers what it has published itself: that is work in progress. */

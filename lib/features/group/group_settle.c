@@ -273,7 +273,8 @@ static void log_dead_letter(const struct evb_group *group, const struct evb_hold
                                 .counted = true,
                                 .detail = job,
                                 .group = group,
-                                .reason = evbus_event_attr(letter, "dead.reason")});
+                                .reason = evbus_event_attr(letter, "dead.reason"),
+                                .letter = letter});
 }
 
 static void on_dead(evbus_event *event, int outcome, int error, int64_t receivers, void *user)

@@ -1,6 +1,8 @@
 /* it_system.c - what the bus tells: system events, refused subscriptions, health, statistics, the
  * log. */
 #include "harness/bus.h"
+#include "harness/callbacks.h"
+#include "harness/must.h"
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <jansson.h>
@@ -298,6 +300,75 @@ START_TEST(a_line_for_each_event)
 END_TEST
 
 /* Its own events are not logged: it would be called for ever. */
+static const struct {
+    const char *id, *ending;
+} correlations[] = {
+    {"event-1", "\n"}, /* the event's own id */
+    {"request-77", " correlation=request-77\n"},
+    {"größe/7%s", " correlation=größe/7%s\n"},
+    {"7 id=\"other\\", " correlation=\"7 id=\\\"other\\\\\"\n"},
+    {"7\u2028store:\u2029", " correlation=7???store:???\n"},
+};
+
+static void expect_ending(struct diary *diary, const char *text, const char *ending)
+{
+    char line[1024];
+    snprintf(line, sizeof line, "%s%s", text, ending);
+    expect_entry(diary, line);
+}
+
+START_TEST(lines_end_with_the_correlation_id)
+{
+    static struct diary diary = {.lock = PTHREAD_MUTEX_INITIALIZER};
+    const char *ending = correlations[_i].ending;
+    char received[100];
+    struct server *server = server_start(NULL);
+    evbus_set_log(NULL, EVBUS_LOG_DEBUG, write_diary, &diary);
+    evbus *from = server_bus(server, "bus.name", "shop", NULL), *to = server_bus(server, NULL);
+    must_subscribe(to, "paid", NULL, handle_fail, NULL);
+    must_subscribe(to, "paid", "group=mail retries=0", handle_fail, NULL);
+    expect_connected(from, SOON);
+
+    evbus_set_thread_correlation(correlations[_i].id);
+    publish_with_id(from, "paid", "event-1", EVBUS_REDIS_ONLY);
+    evbus_set_thread_correlation(NULL);
+    expect_ending(&diary, "Event published: paid id=event-1 to redis", ending);
+    snprintf(received, sizeof received, "id=event-1 source=shop node=%s", evbus_node(from));
+    expect_ending(&diary, received, ending);
+    expect_ending(&diary, "it is skipped, and no retry follows", ending);
+    expect_ending(&diary, "with the job's id, or `evbus dead list`", ending);
+    bus_end(from);
+    bus_end(to);
+    server_free(server);
+}
+END_TEST
+
+/* A job from a queue is logged only when its dead letter is stored. */
+START_TEST(long_dead_letter_line_keeps_the_correlation_id)
+{
+    static struct diary diary = {.lock = PTHREAD_MUTEX_INITIALIZER};
+    char text[256] = "";
+    memset(text, 'x', sizeof text - 6);
+    struct server *server = server_start(NULL);
+    evbus_set_log(NULL, EVBUS_LOG_WARNING, write_diary, &diary);
+    evbus *bus = server_bus(server, NULL);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    must_confirm(evbus_queue_subscribe(queue, text, "group=mail retries=0 ack=explicit", 0));
+
+    evbus_set_thread_correlation(text + 1);
+    publish_with_id(bus, text, text, 0);
+    evbus_set_thread_correlation(NULL);
+    evbus_event *job;
+    ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &job, NULL), 1);
+    ck_assert_int_eq(evbus_event_reject(job, text), 0);
+    evbus_event_unref(job);
+    expect_ending(&diary, "or `evbus dead list` correlation=", text + 1);
+    evbus_queue_free(queue);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
 START_TEST(a_log_function_that_publishes)
 {
     static struct diary diary = {.lock = PTHREAD_MUTEX_INITIALIZER};
@@ -506,6 +577,9 @@ int main(int argc, char **argv)
     suite_add(suite, "refused_by_the_access_list", refused_by_the_access_list, 30);
     suite_add(suite, "wrong_password", wrong_password, 30);
     suite_add(suite, "a_line_for_each_event", a_line_for_each_event, 40);
+    suite_add_loop(suite, NULL, lines_end_with_the_correlation_id, 40,
+                   sizeof correlations / sizeof correlations[0]);
+    suite_add(suite, NULL, long_dead_letter_line_keeps_the_correlation_id, 40);
     suite_add(suite, "a_log_function_that_publishes", a_log_function_that_publishes, 30);
     suite_add(suite, "waits_say_why", waits_say_why, 30);
     suite_add(suite, "health", health, 30);
