@@ -32,7 +32,8 @@ groups:
             commands, too few replicas confirm its events, its outbox file cannot be written,
             or a subscription has stalled. Its /health
             and "evbus services" give the reason. See "Redis rejects writes", "Channel permission denied",
-            "A handler keeps failing" if a retry holds it up, or "A group's stream grows" if jobs hang.
+            "A handler hangs", "A handler keeps failing" if a retry holds it up, or "A group's stream grows"
+            if jobs hang.
 
       # A group keeps its failed jobs for a retry or as dead letters; other subscriptions can lose them.
       # Versions up to 0.4.0 report no states, so the second part uses the counters of the whole bus.

@@ -30,6 +30,7 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { qu
   if (typeof concurrency === 'boolean') warn('concurrency', concurrency, 'counts as 1; pass a number');
   concurrency &&= Number(concurrency);
   const timeout = toInterval('timeout', options.timeout, warn, LONGEST);
+  const stall = toInterval('stall', options.stall, warn);
   const poll = toInterval('poll', options.poll, warn);
 
   const has = (/** @type {Array<keyof typeof options>} */ ...names) =>
@@ -47,7 +48,7 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { qu
 
   return {
     // The concurrency comes first, so that an error does not blame the size that was derived from it.
-    words: toWords({ concurrency, ...options, timeout, poll, key, ack: 'explicit', batch }, warn),
+    words: toWords({ concurrency, ...options, timeout, stall, poll, key, ack: 'explicit', batch }, warn),
     concurrency,
     batch,
     limit: Number(options.limit ?? Infinity),

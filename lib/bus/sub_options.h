@@ -31,7 +31,7 @@ struct evb_sub_options {
     int64_t retries;            /* INT64_MAX: forever; -1: not given, and no group */
     int64_t ack;                /* EVB_ACK_* */
     int64_t concurrency, batch; /* with ack=explicit */
-    int64_t stall_ms;           /* the same; 0: not given */
+    int64_t stall_ms;           /* 0: not given */
     int64_t timeout_ms;         /* of a group's jobs; 0: none */
     char *key, *from, *durable, *claim, *group; /* owned; NULL: not given */
     char *leader, *poll;                        /* the same */

@@ -3,7 +3,6 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/minmax.h"
-#include "local/explicit.h"
 #include "local/queue.h"
 #include <stdio.h>
 
@@ -52,6 +51,14 @@ static struct sample take_sample(evbus_sub *sub)
     return sample;
 }
 
+/* No other process does the work of a durable subscription or leader. Without ack=explicit, a queue
+ * cannot tell a call that hangs from an idle event loop, which still holds its last event. */
+static bool is_sole_consumer(const evbus_sub *sub)
+{
+    return sub->deliver != EVB_DELIVER_QUEUE &&
+           (sub->source == EVB_SOURCE_HISTORY || atomic_load(&sub->extra->leading));
+}
+
 /* A group's backlog is in Redis, so its running jobs count. A job that has timed out belongs to the
  * group again, and matters only if it leaves no thread for others. */
 static bool has_work(const evbus_sub *sub, const struct sample *sample)
@@ -59,6 +66,8 @@ static bool has_work(const evbus_sub *sub, const struct sample *sample)
     const struct evb_load *load = &sample->load;
     if (load->backlog > 0 || sample->blocking_ms > 0)
         return true;
+    if (is_sole_consumer(sub))
+        return load->is_running;
     return sub->source == EVB_SOURCE_GROUP &&
            (sub->extra->timeout_ms ? load->is_saturated : load->is_running);
 }
@@ -127,9 +136,9 @@ bool evb_watchdog_check(evbus_sub *sub, char why[EVB_REASON_TEXT])
     if (atomic_load(&sub->state) != EVB_SUB_LIVE)
         return false;
     struct sample sample = take_sample(sub);
-    int64_t limit_ms = sub->extra->timeout_ms ? sub->extra->timeout_ms : EVB_WORKERS_HUNG_MS;
-    if (sub->extra->explicit && sub->extra->explicit->stall_ms)
-        limit_ms = sub->extra->explicit->stall_ms;
+    int64_t limit_ms = sub->extra->stall_ms     ? sub->extra->stall_ms
+                       : sub->extra->timeout_ms ? sub->extra->timeout_ms
+                                                : EVB_WORKERS_HUNG_MS;
     bool is_busy = has_work(sub, &sample);
     struct evb_watch unsaved = {0};
 

@@ -32,7 +32,7 @@ struct evb_watch {     /* under its subscription's lock; times are monotonic */
 struct evb_watch *evb_watch_of(evbus_sub *sub);
 
 /* Takes a sample. True, with `why` set: the subscription has had work and finished none for its
- * timeout=, or else for EVB_WORKERS_HUNG_MS. */
+ * stall= or timeout=, or else for EVB_WORKERS_HUNG_MS. */
 bool evb_watchdog_check(evbus_sub *sub, char why[EVB_REASON_TEXT]);
 
 /* Records whether a group member has a job that has begun and is not settled, which need not occupy

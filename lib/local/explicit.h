@@ -24,7 +24,6 @@ struct evb_explicit {
     /* fixed after init */
     evbus_sub *sub;              /* borrowed; owns this struct */
     struct evb_flights *flights; /* borrowed from the subscription's keeper */
-    int64_t stall_ms;            /* the option stall; 0: not given */
 
     atomic_bool watched; /* evbus_memory_watch() */
 

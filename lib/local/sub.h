@@ -115,6 +115,7 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     struct evb_retrier *retrier;
     struct evb_flow *flow; /* owned; NULL: its events are no inputs */
     int64_t timeout_ms;    /* the option timeout; 0: none */
+    int64_t stall_ms;      /* the option stall; 0: not given */
     /* With a checkpoint: the event with this evb_seen_key() and this input (or NULL) is handled.
      * Any thread. Else NULL. */
     void (*handled)(evbus_sub *sub, uint64_t key, struct evb_input *input);
@@ -298,7 +299,8 @@ int64_t evb_sub_handled(const evbus_sub *sub);
 int64_t evb_sub_successes(const evbus_sub *sub); /* evb_sub_handled() and the handled polls */
 void evb_sub_count_failure(evbus_sub *sub);      /* in its own statistics only */
 int evb_sub_consecutive_failures(const evbus_sub *sub); /* since its last success; at most 255 */
-/* It has deliver=workers, and evb_workers_are_hung(). Any thread. */
+/* It has deliver=workers, and evb_workers_are_hung(). False with stall=, whose time applies instead.
+ * Any thread. */
 bool evb_sub_has_hung_workers(const evbus_sub *sub);
 void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread);
 /* One delivered. In place: link-time optimization would make a call of it. */

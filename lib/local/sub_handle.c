@@ -87,5 +87,6 @@ int evb_sub_consecutive_failures(const evbus_sub *sub)
 
 bool evb_sub_has_hung_workers(const evbus_sub *sub)
 {
-    return sub->lanes && sub->lanes->workers && evb_workers_are_hung(sub->lanes->workers);
+    return sub->lanes && sub->lanes->workers && !sub->extra->stall_ms &&
+           evb_workers_are_hung(sub->lanes->workers);
 }

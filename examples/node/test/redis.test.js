@@ -230,6 +230,17 @@ test('an envelope is published and forwarded unchanged', async () => {
   assert.throws(() => fromEnvelope(''), { code: 'EVBUS_EPARSE' });
 });
 
+test('a hanging call of a durable subscription is reported after the time of stall', async () => {
+  const bus = await open('shop', { 'key.prefix': 'stall:', 'log.level': 'error' });
+  let release;
+  const released = new Promise((resolve) => (release = resolve));
+  await bus.on('order.paid', () => released, { durable: 'totals', stall: 20 }).ready();
+  bus.publish('order.paid');
+  await until(() => bus.health().states.includes('stalled'));
+  release();
+  await until(() => bus.health().status === 'healthy');
+});
+
 test('services and durables are listed, and a stopped durable is deleted', async () => {
   const bus = await open('shop', { 'key.prefix': 'fleet:' });
   const audit = bus.on('order.*', () => {}, { durable: 'audit' });

@@ -5,6 +5,7 @@ import contextvars
 import logging
 import queue
 import subprocess
+import threading
 import unittest
 from typing import Any
 
@@ -64,6 +65,16 @@ bus.claim("key", timeout=300)
         unpause = ["redis-cli", "-s", self.redis.socket, "client", "unpause"]
         self.addCleanup(lambda: subprocess.run(unpause, capture_output=True))
         self.assertEqual(run(program, self.redis.url, self.redis.socket).returncode, 7)
+
+    def test_a_hanging_call_of_a_durable_subscription_is_reported_after_the_time_of_stall(self) -> None:
+        bus, released = self.open(), threading.Event()
+        self.addCleanup(released.set)
+        bus.subscribe("order.paid", lambda _: released.wait(60), durable="totals", stall="20ms").wait(30)
+        with self.assertLogs("evbus", "WARNING"):
+            bus.publish("order.paid")
+            until(lambda: "stalled" in bus.health()["states"], 30)
+        released.set()
+        until(lambda: bus.health()["status"] == "healthy", 30)
 
     def test_services_and_durables_are_listed_and_a_stopped_durable_is_deleted(self) -> None:
         bus = self.open(bus_name="shop")

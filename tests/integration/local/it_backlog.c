@@ -314,6 +314,84 @@ START_TEST(unsettled_job_degrades_health)
 }
 END_TEST
 
+static const struct kind sole_consumers[] = {
+    {"durable=d deliver=workers", false},
+    {"durable=d ack=explicit", true},
+    {"leader=l deliver=workers", false},
+    {"leader=l deliver=workers poll=10ms when=always", false},
+    {"leader=l deliver=workers poll=10ms when=always scope=local", false},
+};
+
+START_TEST(hanging_call_without_backlog_degrades_health)
+{
+    begin();
+    evbus_sub *sub = subscribe(&sole_consumers[_i]);
+    if (!strstr(sole_consumers[_i].options, "poll=")) {
+        ck_assert(has_no_work(sub));
+        publish("job", 1);
+    }
+    expect_count(&started, 1, SOON);
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+
+    ck_assert(until(is_stalled, sub, SOON));
+    EXPECT_SOON(log_warnings("has finished none") >= 1);
+    ck_assert_int_eq(evbus_ready(bus), 1);
+
+    allowed = INT_MAX;
+    expect_stat(bus, "healthy", 1, SOON);
+    end_with(sub);
+}
+END_TEST
+
+static const struct kind unwatched[] = {{"deliver=workers", false},
+                                        {"from=all deliver=workers", false},
+                                        {"ack=explicit", true},
+                                        {"durable=d", true}};
+
+START_TEST(long_call_of_other_subscriptions_is_not_work)
+{
+    begin();
+    evbus_sub *sub = subscribe(&unwatched[_i]);
+    publish("job", 1);
+    expect_count(&started, 1, SOON);
+    ck_assert(has_no_work(sub));
+    end_with(sub);
+}
+END_TEST
+
+static const struct kind impatient[] = {{"stall=20ms deliver=workers full=drop-newest", false},
+                                        {"stall=20ms durable=d deliver=workers", false},
+                                        {"stall=20ms", true}};
+
+START_TEST(stall_option_shortens_the_limit)
+{
+    begin();
+    evbus_sub *sub = subscribe(&impatient[_i]);
+    publish("job", 2);
+    EXPECT_SOON(log_warnings("has finished none") >= 1);
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 0);
+    end_with(sub);
+}
+END_TEST
+
+START_TEST(stall_option_allows_long_calls_on_all_workers)
+{
+    begin();
+    evbus_sub *sub =
+        subscribe(&(struct kind){"durable=d deliver=workers key=none stall=25m", false});
+    publish("job", 3);
+    expect_count(&started, 2, SOON);
+    EXPECT_SOON(evbus_sub_stat(sub, "queued") == 1);
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+
+    age(sub);
+    atomic_fetch_sub(&bus->workers.progress_ms, EVB_WORKERS_HUNG_MS);
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 1);
+    ck_assert(is_stalled(sub));
+    end();
+}
+END_TEST
+
 START_TEST(plain_subscription_warns_when_far_behind)
 {
     begin();
@@ -588,6 +666,13 @@ int main(int argc, char **argv)
     tcase_add_test(tests, one_finished_event_restores_health);
     tcase_add_test(tests, timeouts_are_not_progress);
     tcase_add_test(tests, retry_delay_and_standby_are_not_work);
+    tcase_add_loop_test(tests, hanging_call_without_backlog_degrades_health, 0,
+                        sizeof sole_consumers / sizeof *sole_consumers);
+    tcase_add_loop_test(tests, long_call_of_other_subscriptions_is_not_work, 0,
+                        sizeof unwatched / sizeof *unwatched);
+    tcase_add_loop_test(tests, stall_option_shortens_the_limit, 0,
+                        sizeof impatient / sizeof *impatient);
+    tcase_add_test(tests, stall_option_allows_long_calls_on_all_workers);
     tcase_add_loop_test(tests, plain_subscription_warns_when_far_behind, 0, 2);
     tcase_add_loop_test(tests, lease_is_released_when_its_own_work_is_done, 0,
                         sizeof holders / sizeof *holders);
