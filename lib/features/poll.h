@@ -15,4 +15,21 @@ bool evb_poll_is(const evbus_event *event); /* any thread */
 void evb_poll_leads(evbus_sub *sub, bool anew, int64_t since_us);
 void evb_poll_follows(evbus_sub *sub); /* the one that leads has looked */
 
+/* ---- a leader with when=always: the schedule belongs to its name ----
+ *
+ * The lease stores two times: when the current interval began, and when the last finished poll did.
+ * Each is by the clock of the process that wrote it. A poll that a successor could repeat is called
+ * only after a renewal has saved its time. For other leaders, these functions do nothing. */
+
+enum { EVB_POLL_TIMES_ROOM = 48 };
+
+/* The subscription begins to lead. `times`: from the lease, or "" to keep its own schedule.
+ * `before_us`: Unix time when the previous leader was last active; 0: unknown. */
+void evb_poll_inherit(evbus_sub *sub, const char *times, int64_t before_us);
+bool evb_poll_is_unsaved(const evbus_sub *sub); /* the lease must be renewed now */
+/* For a renewal or release that is about to be sent. False: there are no times. */
+bool evb_poll_write_times(evbus_sub *sub, char out[EVB_POLL_TIMES_ROOM]);
+void evb_poll_renewed(evbus_sub *sub);     /* Redis has the times that were written last */
+void evb_poll_go_on_alone(evbus_sub *sub); /* away=last: until then, polls do not wait for Redis */
+
 #endif

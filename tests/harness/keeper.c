@@ -312,9 +312,9 @@ static void lease(struct keeper *keeper, FILE *out, char **word, int count)
     if (!mine && ++keeper->fence <= atoll(word[6]))
         keeper->fence = atoll(word[6]) + 1;
     snprintf(keeper->leader, sizeof keeper->leader, "%s", leaves ? "" : word[2]);
-    fprintf(out, "*%d\r\n:%d\r\n:%lld\r\n:0\r\n", 5 + (count - 9) / 2, mine ? 1 : 2, keeper->fence);
+    fprintf(out, "*%d\r\n:%d\r\n:%lld\r\n:0\r\n", 5 + (count - 9) / 3, mine ? 1 : 2, keeper->fence);
     fputs("$0\r\n\r\n$0\r\n\r\n", out);
-    for (int i = 9; i < count; i += 2) {
+    for (int i = 9; i < count; i += 3) {
         if (mine && word[i + 1][0])
             snprintf(keeper->led_place, sizeof keeper->led_place, "%s", word[i + 1]);
         put_word(out, "%s", keeper->led_place);

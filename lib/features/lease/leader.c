@@ -284,6 +284,8 @@ static void go_on_alone(struct evb_leader *leader)
 {
     struct evbus *bus = bus_of(leader);
     size_t window = (size_t)evb_config_number(bus->config, EVB_CFG_OUTBOX_EVENTS);
+    if (leader->away_last)
+        evb_poll_go_on_alone(leader->member.sub);
     if (!leader->away_last || !leader->member.sub->by_position)
         return;
     if (!atomic_load(&leader->remembers)) {
@@ -516,6 +518,7 @@ static void begin_job(struct evb_job *job)
 
 static void start(evbus_sub *sub)
 {
+    evb_lease_check_listener(sub);
     if (!evb_leader_of(sub))
         return;
     evb_leader_of(sub)->job.run = begin_job;

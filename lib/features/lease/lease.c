@@ -7,12 +7,16 @@
 #include "base/rand.h"
 #include "bus/deliver.h"
 #include "bus/interest.h"
+#include "bus/operation.h"
 #include "bus/recover.h"
 #include "features/lease/name_lease.h"
+#include "features/poll.h"
 #include "features/replay/replay_final.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <string.h>
+
+#define TYPE_LEADER "evbus.leader"
 
 enum { SAVE_MS = 50 }; /* a place that moved is kept so much later */
 
@@ -214,6 +218,16 @@ static bool drop_ended(struct evb_lease *lease)
     return wants_word;
 }
 
+static bool has_unsaved_poll(const struct evb_lease *lease)
+{
+    EVB_LIST_EACH(&lease->members, node) {
+        const struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
+        if (member->leads && evb_poll_is_unsaved(member->sub))
+            return true;
+    }
+    return false;
+}
+
 /* What is due: a question, or the end of what has ended. */
 static void lease_look_at(struct evb_lease *lease, bool due)
 {
@@ -225,7 +239,7 @@ static void lease_look_at(struct evb_lease *lease, bool due)
     if (!evb_lease_is_ready(lease) || lease->leaving || lease->asked)
         return;
     if (lease->state == EVB_LEASE_LEADS) {
-        if (due || wants_word)
+        if (due || wants_word || has_unsaved_poll(lease))
             evb_lease_question(lease, false);
     } else if (due || lease->state == EVB_LEASE_OPEN) {
         if (may_lead(lease))
@@ -417,6 +431,56 @@ bool evb_lease_close(struct evbus *bus, enum evb_close_phase phase)
 
 /* ---- evbus.leader ---- */
 
+static bool is_listener(const evbus_sub *sub)
+{
+    return strcmp(sub->entry->pattern, TYPE_LEADER) == 0;
+}
+
+static bool has_listener(const struct evbus *bus)
+{
+    bool found = false;
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk))
+        found = found || is_listener(walk.sub);
+    return found;
+}
+
+struct listener_check {
+    struct evb_op op;
+    int64_t subscribed_us; /* CLOCK_BOOTTIME */
+};
+
+/* Repeating `gained` instead would start a program twice that also reads the statistic `leading`.
+ * A further listener, beside one that has received it, is usually harmless. */
+static void warn_of_missed_gained(struct evb_op *op)
+{
+    int64_t subscribed_us = evb_container(op, struct listener_check, op)->subscribed_us;
+    EVB_LIST_EACH(evb_leases_of(op->bus), node) {
+        struct evb_lease *lease = evb_container(node, struct evb_lease, node);
+        if (!lease->told || !lease->gained_us || lease->gained_us > subscribed_us)
+            continue;
+        lease->gained_us = 0;
+        evb_log(&op->bus->log, lease->gained_heard ? EVB_LOG_ROUTINE : EVBUS_LOG_WARNING,
+                "leader %s: a subscription to evbus.leader has missed \"gained\", because this bus "
+                "already leads: subscribe to evbus.leader before the subscription with leader=",
+                lease->name);
+    }
+    evb_op_free(op);
+}
+
+void evb_lease_check_listener(const evbus_sub *sub)
+{
+    static const struct evb_op_type type = {.start = warn_of_missed_gained};
+    if (!is_listener(sub))
+        return;
+    struct listener_check *check = evb_op_new(sub->keeper, &type, sizeof *check);
+    if (!check)
+        return;
+    check->subscribed_us = evb_clock_boot_us();
+    if (!evb_bus_post(sub->keeper, &check->op.job))
+        evb_op_free(&check->op);
+}
+
 void evb_lease_tell(struct evb_lease *lease, const char *change, const char *node, int64_t fence)
 {
     struct evb_buf json = {0};
@@ -428,7 +492,7 @@ void evb_lease_tell(struct evb_lease *lease, const char *change, const char *nod
     evb_buf_char(&json, '}');
     evb_log(&lease->bus->log, EVBUS_LOG_INFO, "leader %s: %s; %s leads, fencing token %lld",
             lease->name, change, node[0] ? node : "nobody", (long long)fence);
-    evb_deliver_system(lease->bus, "evbus.leader", &json);
+    evb_deliver_system(lease->bus, TYPE_LEADER, &json);
 }
 
 void evb_lease_tell_members(struct evb_lease *lease, enum evb_lease_turn turn)
@@ -458,8 +522,11 @@ void evb_lease_tell_gained(struct evb_lease *lease, int64_t before)
     snprintf(lease->holder, sizeof lease->holder, "%s", bus->node);
     lease->holder_fence = fence;
     lease->told = true;
-    if (first)
+    if (first) {
         evb_count(&bus->metrics, EVB_COUNT_leases_gained, 1);
+        lease->gained_heard = has_listener(bus);
+        lease->gained_us = evb_clock_boot_us();
+    }
     if (first || fence != before)
         evb_lease_tell(lease, first ? "gained" : "changed", bus->node, fence);
 }
@@ -490,6 +557,15 @@ static void add_checkpoint(struct evb_words *words, struct evb_lease_member *mem
     else
         evb_words_printf(words, "%s %d", pattern, member->number);
     EVB_WORDS(words, member->leads && member->place(member, text, sizeof text) ? text : "");
+}
+
+/* Times from an earlier term must not replace those of the leaders since then. */
+static void add_poll_times(struct evb_words *words, const struct evb_lease *lease,
+                           const struct evb_lease_member *member)
+{
+    char text[EVB_POLL_TIMES_ROOM];
+    bool has_times = member->leads && !lease->anew && evb_poll_write_times(member->sub, text);
+    EVB_WORDS(words, has_times ? text : "");
 }
 
 /* Whether its checkpoint still belongs to an ended member whose follow-ups are not safe yet. */
@@ -531,6 +607,7 @@ void evb_lease_question(struct evb_lease *lease, bool leave)
             continue;
         }
         add_checkpoint(&args.values, member);
+        add_poll_times(&args.values, lease, member);
         member->over = evb_sub_is_settled(member->sub);
         member->asked = (int)lease->asked_count++;
     }
@@ -577,8 +654,15 @@ static void hold(struct evb_lease *lease, const struct evb_lease_answer *answer,
     evb_lease_tell_gained(lease, fence_before);
     EVB_LIST_EACH(&lease->members, node) {
         struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
-        if (member->asked >= 0)
-            lease_begin_member(member, answer->places[member->asked]->text, anew);
+        if (member->asked < 0)
+            continue;
+        const char *times = answer->polls ? answer->polls[member->asked]->text : "";
+        bool inherits = anew || !member->leads;
+        if (inherits)
+            evb_poll_inherit(member->sub, times, lease->before_us);
+        lease_begin_member(member, answer->places[member->asked]->text, anew);
+        if (!inherits)
+            evb_poll_renewed(member->sub);
     }
     atomic_store(&lease->last_holder, false);
 }

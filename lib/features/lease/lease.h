@@ -72,6 +72,8 @@ struct evb_lease {
     bool looks;                       /* after an outage: who held it before comes first */
     bool waited;                      /* whoever held what was flushed has ended */
     bool told;                        /* that it was gained, and not yet that it was lost */
+    bool gained_heard;                /* `gained` found a subscription to evbus.leader */
+    int64_t gained_us;                /* CLOCK_BOOTTIME of `gained`; 0: a warning has named it */
     bool own_keys_only;               /* the ACL denies the key of witness.lua */
     unsigned flush;                   /* see evb_bus_close_flush() */
     int64_t sent_us;                  /* CLOCK_BOOTTIME: when the question went out */
@@ -114,6 +116,8 @@ void evb_lease_ready(struct evb_partition *part, int64_t away_us);
 #define EVB_LEASE_NOTICE "lease " /* begins what is told on the channels of who waits for one */
 /* Somebody left? False: that is no such notice. */
 bool evb_lease_inbox(struct evbus *bus, const struct evb_reply *payload);
+/* Any thread, for each new subscription: warns if it is to evbus.leader and has missed `gained`. */
+void evb_lease_check_listener(const evbus_sub *sub);
 /* For closing: saves the checkpoints and gives up the lease for good. May free it. */
 void evb_lease_release(struct evb_lease *lease);
 /* For closing. SETTLE: no further handler starts, and leases are released; true: Redis has replied

@@ -15,7 +15,11 @@ bool evb_lease_read(const struct evb_reply *reply, size_t place_count,
         answer->left_ms = reply->item[LEFT_MS]->integer;
         return answer->left_ms >= 0;
     }
-    if (!evb_reply_fits(reply, "[:::$$*$]") || reply->count != HEAD + place_count)
+    if (!evb_reply_fits(reply, "[:::$$*$]"))
+        return false;
+    if (reply->count == HEAD + 2 * place_count)
+        answer->polls = reply->item + HEAD + place_count;
+    else if (reply->count != HEAD + place_count)
         return false;
     int64_t outcome = reply->item[OUTCOME]->integer;
     if (reply->item[POLICY]->length > 0)

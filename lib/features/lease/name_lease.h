@@ -22,6 +22,7 @@ struct evb_lease_answer {
     const char *skip;   /* GOES_ON: the id of an event to skip (skip_event.lua), or NULL */
     int64_t left_ms;    /* OTHERS: until it may be asked for again */
     struct evb_reply *const *places; /* not OTHERS: the checkpoints, each "" if it is not known */
+    struct evb_reply *const *polls;  /* the times of polls for each checkpoint, or NULL */
 };
 
 /* False: it is no answer of the script to so many places. */

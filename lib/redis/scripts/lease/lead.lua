@@ -2,12 +2,13 @@
 --
 -- KEYS   the lease, the channels of the candidates that wait for its end, optionally the hash of witness.lua
 -- ARGV   the caller, "stay" (it holds the lease, as far as it knows), "take", "careful" (takes a lease that was there
---        before, no new one), "look" (takes none) or "leave", lease (ms), how long the key is listed (ms), the
---        highest token that the caller has seen, its channel, what candidates receive when the holder leaves,
---        {name of a checkpoint, its new value or "" (unchanged)}...
+--        before, no new one), "look" (takes only a released one) or "leave", lease (ms), how long the key is listed
+--        (ms), the highest token that the caller has seen, its channel, what candidates receive when the holder leaves,
+--        {name of a checkpoint, its new value or "" (unchanged), the times of its polls or "" (unchanged)}...
 -- reply  {1 (still the holder) or 2 (the new holder), fencing token, how long ago the previous holder renewed it
 --        (ms; 0: unknown), for a new holder the result of eviction.lua or "", the id of an event to skip
---        (skip_event.lua) or "", checkpoints (if missing, see witness.lua)...};
+--        (skip_event.lua) or "", checkpoints (if missing, see witness.lua)..., if the leader's name has
+--        polls, their times for each checkpoint (polls.lua)...};
 --        or {0, the holder or "", its token, ms to wait}
 --
 -- The token outlives the lease, so that it keeps increasing. After a flush, it is rebuilt from the clock and the
@@ -24,7 +25,7 @@ local lease, candidates, witnesses = KEYS[1], KEYS[2], KEYS[3]
 local me, mode, length, key_ttl = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
 allow_oom(lease)
-local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed', 'skip')
+local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed', 'skip', 'released', 'polls')
 local holder, left, existed = row[1], tonumber(row[2] or '0') - now, row[3]
 local token, renewed_ago = tonumber(row[3] or '0'), now - tonumber(row[4] or now)
 local OUTCOME, POLICY, SKIP = 1, 4, 5 -- in the reply to a holder
@@ -52,12 +53,12 @@ local function correct_for_rollback()
   end
 end
 
-local function wait_as_candidate()
+-- The caller is notified if a holder leaves within `wait_ms`, also one that has yet to return.
+local function wait_as_candidate(known_holder, wait_ms)
   redis.call('ZREMRANGEBYSCORE', candidates, '-inf', now)
-  redis.call('ZADD', candidates, now + left + length, my_channel)
-  redis.call('PEXPIRE', candidates, left + length)
-  -- After an outage the holder gets a whole lease to return, however little is left of this one.
-  return {0, holder, token, mode == 'look' and math.max(left, length) or left}
+  redis.call('ZADD', candidates, now + wait_ms + length, my_channel)
+  redis.call('PEXPIRE', candidates, wait_ms + length)
+  return {0, known_holder, token, wait_ms}
 end
 
 -- A term lost in a rollback may have gone unnoticed, so a holder keeps its token only if it renews in time.
@@ -67,12 +68,13 @@ local function hold_or_release()
   if not keeps_token then token = next_token() end
   if mode == 'leave' then
     redis.call('HDEL', lease, 'owner', 'until')
+    redis.call('HSET', lease, 'released', whole(token))
   else
     redis.call('HSET', lease, 'owner', me, 'until', whole(now + length), 'fence', whole(token), 'renewed', whole(now))
   end
   local reply = {continues and 1 or 2, token, continues and 0 or renewed_ago, '', ''}
-  local is_change, oldest = not continues or mode == 'leave', nil
-  for i = 8, #ARGV, 2 do
+  local is_change, oldest, has_polls = not continues or mode == 'leave', nil, row[7]
+  for i = 8, #ARGV, 3 do
     local field, checkpoint = 'place:' .. ARGV[i], continues and ARGV[i + 1] ~= '' and ARGV[i + 1]
     if checkpoint and redis.call('HSET', lease, field, checkpoint) == 1 then is_change = true end
     checkpoint = checkpoint or redis.call('HGET', lease, field)
@@ -83,6 +85,11 @@ local function hold_or_release()
     end
     if checkpoint and (not oldest or checkpoint < oldest) then oldest = checkpoint end
     reply[#reply + 1] = checkpoint or not existed and missing_checkpoint(lease) or ''
+    has_polls = has_polls or ARGV[i + 2] ~= ''
+  end
+  if has_polls then
+    --@include lease/includes/polls.lua
+    exchange_poll_times(row[7], row[3], continues)
   end
   renew_key(lease, key_ttl)
   if is_change then
@@ -97,10 +104,14 @@ end
 if left > 0 and renewed_ago < 0 then correct_for_clock_step() end
 local rolled_back = existed and (token < seen_token or token == seen_token and mode == 'stay' and holder ~= me)
 if rolled_back then correct_for_rollback() end
-if holder and holder ~= me and left > 0 then return wait_as_candidate() end
+if holder and holder ~= me and left > 0 then
+  -- After an outage the holder gets a whole lease to return, however little is left of this one.
+  return wait_as_candidate(holder, mode == 'look' and math.max(left, length) or left)
+end
 if mode == 'leave' and holder ~= me and existed then return {0, '', token, 0} end
-if mode == 'look' and holder ~= me then return {0, '', token, length} end
-if mode == 'careful' and (rolled_back or not existed) then return {0, '', token, length} end
+local is_released = existed and not holder and row[6] == whole(token) -- so no holder can return
+if mode == 'look' and holder ~= me and not is_released then return wait_as_candidate('', length) end
+if mode == 'careful' and (rolled_back or not existed) then return wait_as_candidate('', length) end
 local reply = hold_or_release()
 if row[5] and reply[OUTCOME] == 1 then
   --@include lease/includes/skip_request.lua

@@ -1,6 +1,7 @@
 /* test_lease.c - one bus's lease on a leader's name: how it begins and ends, when it is asked for,
  * who is told of it. */
 #include "fixtures/lease.h"
+#include "harness/log.h"
 
 /* ---- who shares it, how it begins and ends, and what becomes of it while the link is away ---- */
 
@@ -121,6 +122,25 @@ START_TEST(without_history)
     evbus_publish(bus, "t", "1");
     turn();
     expect("t ");
+}
+END_TEST
+
+START_TEST(late_listener_is_warned_once_and_gets_no_gained)
+{
+    log_watch(bus);
+    if (_i)
+        changes = evbus_subscribe(bus, "evbus.leader", NULL, on_leader, NULL);
+    sub = evbus_subscribe(bus, "t", "leader=c", on_t, NULL);
+    await_answer(0);
+    expect(_i ? "gained:self:1} " : "");
+    ck_assert_int_eq(log_count("has missed"), 0);
+    for (int i = 0; i < 2; i++) {
+        evbus_sub *late = evbus_subscribe(bus, "evbus.leader", NULL, on_leader, NULL);
+        turn();
+        expect("");
+        ck_assert_int_eq(log_warnings("leader c: ", "evbus.leader has missed \"gained\""), 1);
+        evbus_unsubscribe(late);
+    }
 }
 END_TEST
 
@@ -296,9 +316,9 @@ static const struct {
     bool leads, has_place;
     const char *words;
 } placed[] = {
-    {true, true, " lease c t t-is-here"},
-    {true, false, " lease c t "},
-    {false, true, " lease c t "},
+    {true, true, " lease c t t-is-here "},
+    {true, false, " lease c t  "},
+    {false, true, " lease c t  "},
 };
 
 /* A place is said of those alone that lead and have one. */
@@ -332,7 +352,7 @@ START_TEST(places)
     evbus_sub *second = evbus_subscribe(bus, "u", "leader=c", on_t, NULL);
     await_said(" u ");
     snprintf(words, sizeof words, "%s", strstr(last(), " c t "));
-    ck_assert_str_eq(words, " c t 0-0 1.5 u ");
+    ck_assert_str_eq(words, " c t 0-0 1.5  u  ");
     struct evb_lease *lease = lease_now();
     ck_assert_uint_eq(lease->asked_count, 2);
     while (lease->asked)
@@ -670,6 +690,7 @@ int main(void)
     tcase_add_test(tests, link_is_lost);
     tcase_add_test(tests, ends_by_itself);
     tcase_add_test(tests, without_history);
+    tcase_add_loop_test(tests, late_listener_is_warned_once_and_gets_no_gained, 0, 2);
     tcase_add_test(tests, no_memory);
 
     tests = lease_case(suite, "lease ask");

@@ -10,7 +10,7 @@ enum { DAY_MS = 86400000 };
 /* "a" asks for 60 s, with one place. */
 #define LEASE(owner, mode, above, place)                                                           \
     run(EVB_SCRIPT_LEADER, "3", "lease", "waiting", "witnesses", owner, mode, "60000", "86400000", \
-        above, "inbox:" owner, "gone", "t.*", place, NULL)
+        above, "inbox:" owner, "gone", "t.*", place, "", NULL)
 
 static int64_t server_ms(void)
 {
@@ -145,6 +145,58 @@ START_TEST(looks)
     ck_assert_ptr_nonnull(strstr(reply, " 60000}"));
     ck_assert_int_eq(outcome(LEASE("b", "take", "0", ""), &again), EVB_LEASE_GAINED);
     ck_assert_int_gt(again, fence);
+}
+END_TEST
+
+/* After an outage or a flush, the standby asks before the holder has returned. */
+START_TEST(standby_that_waits_for_an_absent_holder_is_notified)
+{
+    LEASE("a", "take", "0", "");
+    expire_lease();
+    if (_i)
+        server_command(server, "FLUSHALL");
+    ck_assert_int_eq(strncmp(LEASE("b", _i ? "careful" : "look", "0", ""), "{0  ", 4), 0);
+    ck_assert_str_eq(ask("ZRANGE waiting 0 -1%s", ""), "inbox:b\n");
+    ck_assert_int_gt(server_command(server, "PTTL waiting"), 60000);
+}
+END_TEST
+
+/* The holder has returned and left before the standby reconnects. In the second case, another
+ * standby has found that a failover has lost a later term. */
+START_TEST(standby_does_not_wait_for_a_holder_that_has_left)
+{
+    LEASE("a", "take", "0", "");
+    LEASE("a", "leave", "0", "");
+    if (_i)
+        ck_assert_int_eq(strncmp(LEASE("c", "look", "9000000000000", ""), "{0  ", 4), 0);
+    const char *reply = LEASE("b", "look", "0", "");
+    ck_assert_int_eq(atoi(reply + 1), _i ? EVB_LEASE_OTHERS : EVB_LEASE_GAINED);
+}
+END_TEST
+
+static const char *with_polls(const char *owner, const char *mode, const char *times)
+{
+    return run(EVB_SCRIPT_LEADER, "3", "lease", "waiting", "witnesses", owner, mode, "60000",
+               "86400000", "0", "inbox", "gone", "t.*", "5-5 e", times, NULL);
+}
+
+/* Between "a" and "c", the lease is held by a process without that subscription, or by an older
+ * one, which changes only the token. */
+START_TEST(poll_times_pass_on_unless_an_older_process_has_led)
+{
+    with_polls("a", "take", "");
+    with_polls("a", "stay", "200 100");
+    expire_lease();
+    if (_i)
+        server_command(server, "HINCRBY lease fence 1");
+    else
+        run(EVB_SCRIPT_LEADER, "3", "lease", "waiting", "witnesses", "b", "take", "60000",
+            "86400000", "0", "inbox", "gone", NULL);
+    for (int term = 0; term < 2; term++) {
+        expire_lease();
+        const char *reply = with_polls(term ? "d" : "c", "take", "900 900"); /* not saved */
+        ck_assert_str_eq(strstr(reply, " 5-5 e"), _i ? " 5-5 e }" : " 5-5 e 200 100}");
+    }
 }
 END_TEST
 
@@ -325,6 +377,9 @@ int main(int argc, char **argv)
     tcase_add_test(tests, leaves);
     tcase_add_test(tests, holder_has_a_whole_lease_after_an_outage);
     tcase_add_test(tests, looks);
+    tcase_add_loop_test(tests, standby_that_waits_for_an_absent_holder_is_notified, 0, 2);
+    tcase_add_loop_test(tests, standby_does_not_wait_for_a_holder_that_has_left, 0, 2);
+    tcase_add_loop_test(tests, poll_times_pass_on_unless_an_older_process_has_led, 0, 2);
     tcase_add_test(tests, flushed);
     tcase_add_loop_test(tests, rollback_raises_the_token, 0, (int)EVB_COUNT(rollbacks));
     tcase_add_test(tests, leader_of_the_future);

@@ -534,7 +534,7 @@ END_TEST
     run(EVB_SCRIPT_CURSOR, "2", "d", "witnesses", owner, place, "E", how, "60000", "60000", NULL)
 #define LEADER(owner, how, place)                                                                  \
     run(EVB_SCRIPT_LEADER, "3", "name", "waiting", "witnesses", owner, how, "60000", "90000", "0", \
-        owner, "gone", "job", place, NULL)
+        owner, "gone", "job", place, "", NULL)
 
 static void expect_begin(const char *reply, const char *begin)
 {

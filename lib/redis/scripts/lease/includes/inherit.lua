@@ -41,7 +41,7 @@ local function read_unused()
     for i = 1, #page[2], 2 do fields[page[2][i]] = page[2][i + 1] end
     cursor = page[1]
   until cursor == '0'
-  for i = 8, #ARGV, 2 do fields['place:' .. ARGV[i]] = nil end
+  for i = 8, #ARGV, 3 do fields['place:' .. ARGV[i]] = nil end
   return fields
 end
 
