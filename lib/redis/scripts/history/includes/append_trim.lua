@@ -51,8 +51,7 @@ local function save_parts(from, parts)
 end
 
 -- Advances `cut` until the next part fits within the size limit.
-local function move_cut(parts, total)
-  local excess = total - max_bytes * 31 / 32 + 4096
+local function move_cut(parts, excess)
   for _, part in ipairs(parts) do
     if excess <= 0 then return end
     local count = math.ceil((part.last - part.after) * math.min(1, excess / part.size))
@@ -60,10 +59,11 @@ local function move_cut(parts, total)
   end
 end
 
--- Without LIMIT 0, XTRIM ~ stops after 100 nodes.
-local function trim_by_length()
-  local length = math.max(0, math.min(max_events, n - cut))
-  redis.pcall('XTRIM', stream, 'MAXLEN', '~', length, 'LIMIT', '0')
+-- `cut` applies only while the size limit is exceeded. After Redis has replayed a part of a call, numbers repeat, so
+-- more than n - cut entries can follow it. Without LIMIT 0, XTRIM ~ stops after 100 nodes.
+local function trim_by_length(is_too_large)
+  local length = is_too_large and math.max(0, math.min(max_events, n - cut)) or max_events
+  redis.pcall('XTRIM', stream, 'MAXLEN', '~', string.format('%.0f', length), 'LIMIT', '0')
 end
 
 -- Trims up to the end of a part.
@@ -79,12 +79,14 @@ local function trim_by_position(from, parts)
 end
 
 local function trim_history()
+  local excess = 0
   if part_ends or is_full then
     local from = number_before_first()
     local parts, total = read_parts(from)
-    move_cut(parts, total)
+    excess = total - max_bytes * 31 / 32 + 4096
+    move_cut(parts, excess)
     if part_ends then save_parts(from, parts) end
     if has_bundles then trim_by_position(from, parts) end
   end
-  if not has_bundles then trim_by_length() end
+  if not has_bundles then trim_by_length(excess > 0) end
 end
