@@ -70,10 +70,10 @@ void evb_retention_adopt(struct evb_retention *retention, const int64_t recorded
 
 void evb_retention_warn_of_full(struct evb_retention *retention, struct evb_log *log)
 {
-    for (int i = 0; i < EVB_LIMITS && !retention->has_warned; i++) {
-        if (!evb_retention_is_adopted(retention, i))
+    for (int i = 0; i < EVB_LIMITS; i++) {
+        if (!evb_retention_is_adopted(retention, i) || retention->has_warned[i])
             continue;
-        retention->has_warned = true;
+        retention->has_warned[i] = true;
         evb_log(log, EVBUS_LOG_WARNING,
                 "Redis is full, so this bus trims the history towards its default %s, although "
                 "another service has set more: raise maxmemory, or set that limit here too",

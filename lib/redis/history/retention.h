@@ -25,10 +25,10 @@ struct evb_retention { /* of one partition */
     int partitions;
 
     /* loop only */
-    int64_t limit[EVB_LIMITS];  /* own or adopted; the age is INT64_MAX if a guest has none */
-    int64_t share[EVB_LIMITS];  /* this partition's part of them */
-    int64_t logged[EVB_LIMITS]; /* the largest adopted values in the log */
-    bool has_warned;            /* of a full Redis */
+    int64_t limit[EVB_LIMITS];   /* own or adopted; the age is INT64_MAX if a guest has none */
+    int64_t share[EVB_LIMITS];   /* this partition's part of them */
+    int64_t logged[EVB_LIMITS];  /* the largest adopted values in the log */
+    bool has_warned[EVB_LIMITS]; /* of a full Redis */
 };
 
 void evb_retention_init(struct evb_retention *retention, const struct evb_own_limit own[EVB_LIMITS],
@@ -36,7 +36,7 @@ void evb_retention_init(struct evb_retention *retention, const struct evb_own_li
 /* Takes the limits that a barrier has returned; 0: none is recorded. `log` may be NULL. */
 void evb_retention_adopt(struct evb_retention *retention, const int64_t recorded[EVB_LIMITS],
                          struct evb_log *log);
-/* Warns once if an adopted limit yields because Redis is full. */
+/* Warns, once for each adopted limit, that it yields because Redis is full. */
 void evb_retention_warn_of_full(struct evb_retention *retention, struct evb_log *log);
 /* Writes the limit in the largest unit that divides it, so that equal values are equal texts. */
 const char *evb_retention_text(const struct evb_retention *retention, enum evb_history_limit which,

@@ -175,12 +175,11 @@ static bool holds_on(const struct evb_stream *stream, int64_t *denied_ms)
 
 void evb_stream_set_full(struct evb_stream *stream, bool full)
 {
-    if (atomic_exchange(&stream->full, full) == full)
-        return;
+    if (atomic_exchange(&stream->full, full) != full)
+        evb_log(stream->log, EVB_LOG_STATE, "redis: %s",
+                full ? EVB_FULL_TEXT : "Redis has free memory again");
     if (full)
-        evb_log(stream->log, EVB_LOG_STATE, "redis: " EVB_FULL_TEXT);
-    else
-        evb_log(stream->log, EVB_LOG_STATE, "redis: Redis has free memory again");
+        evb_retention_warn_of_full(&stream->retention, stream->log);
 }
 
 bool evb_stream_is_blocked(const struct evb_stream *stream)
@@ -434,7 +433,7 @@ static void put_settings(const struct evb_stream *stream, struct evb_words *word
                      own[0].value, own[1].is_set ? "" : "?", own[1].value, own[2].is_set ? "" : "?",
                      own[2].value);
     if (evb_stream_is_blocked(stream))
-        EVB_WORDS(words, "full");
+        EVB_WORDS(words, "full", EVB_NUMBER(stream->asked_ms - stream->oom_ms));
     else if (!trims)
         EVB_WORDS(words, "keep");
 }
@@ -587,6 +586,13 @@ bool evb_stream_read_page(struct evb_stream *stream, struct evb_asks *asks, cons
                           evb_ask_fn fn, void *user)
 {
     return read_entries(stream, asks, from, "+", false, most, bytes, filter, fn, user);
+}
+
+bool evb_stream_search_back(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                            int64_t bytes, const struct evb_filter *filter, evb_ask_fn fn,
+                            void *user)
+{
+    return read_entries(stream, asks, from, "-", true, 1, bytes, filter, fn, user);
 }
 
 void evb_stream_dead_keys(const struct evb_stream *stream, struct evb_words *keys)

@@ -146,7 +146,7 @@ bool evb_stream_is_refused(const struct evb_stream *stream); /* the history, or 
 /* Asks whether it still is: the reply is an error, or the integer 1. False: the link is not up. */
 bool evb_stream_probe(struct evb_stream *stream, struct evb_asks *asks, evb_ask_fn fn, void *user);
 
-/* Records whether Redis is at maxmemory, and logs a change. */
+/* Records whether Redis is at maxmemory. Logs a change, and the adopted limits that yield. */
 void evb_stream_set_full(struct evb_stream *stream, bool full);
 bool evb_stream_is_blocked(const struct evb_stream *stream); /* do its events wait for memory? */
 
@@ -194,6 +194,10 @@ enum { EVB_PAGE_BYTES = 1 << 20 }; /* a page ends with the entry that reaches it
 bool evb_stream_read_page(struct evb_stream *stream, struct evb_asks *asks, const char *from,
                           int64_t most, int64_t bytes, const struct evb_filter *filter,
                           evb_ask_fn fn, void *user);
+/* Reads back from `from` to the first event that the filter wants, through at most `bytes`. */
+bool evb_stream_search_back(struct evb_stream *stream, struct evb_asks *asks, const char *from,
+                            int64_t bytes, const struct evb_filter *filter, evb_ask_fn fn,
+                            void *user);
 /* Adds the first keys of every script about dead letters. */
 void evb_stream_dead_keys(const struct evb_stream *stream, struct evb_words *keys);
 struct evb_letters { /* which dead letters; borrowed texts */

@@ -3,8 +3,8 @@
 -- KEYS   stream, state, latest of each channel
 -- ARGV   channel, message, retention (ms), time to live of idle keys (ms), optional bus.role ("" is a service),
 --        optional age (ms) of the first event that the caller published without storing it, or "". A service adds its
---        settings (limits.lua), and optionally "full" if Redis has just refused its events for lack of memory, or
---        "keep" if the call must not remove anything
+--        settings (limits.lua), and optionally "full" and the age (ms) of the refusal if Redis has just refused its
+--        events for lack of memory, or "keep" if the call must not remove anything
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1 (no stream),
 --        server's time (ms), entries before this stream was made, position of the newest entry that was trimmed:
 --        its time may be that of the next entry}, a ninth item, 1, if Redis is at maxmemory, a tenth if the state
@@ -17,7 +17,8 @@
 
 local stream, state, latest, note = KEYS[1], KEYS[2], KEYS[3], nil
 local channel, message, retention, key_ttl, role = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
-local unstored_age, settings, mode = tonumber(ARGV[6]), ARGV[7], ARGV[8]
+local unstored_age, settings, mode, refusal_age = tonumber(ARGV[6]), ARGV[7], ARGV[8], tonumber(ARGV[9]) or 0
+local own_retention = tonumber(retention)
 if role == 'probe-script' then return 1 end
 
 -- Most writes below ignore errors, so a missing permission would go unnoticed there.
@@ -100,9 +101,18 @@ local function adopt_limits(stored)
   return limits
 end
 
+-- A refusal says nothing about the present if a call has freed memory since, at the time `yielded`. The refusal can be
+-- older than the caller knows, because it and this call were in transit.
+local function is_refusal_current(yielded)
+  local TRANSIT_MS = 1000
+  return not yielded or yielded > now or now - refusal_age > yielded + TRANSIT_MS
+end
+
 -- In a full Redis, each call gives up the oldest eighth of the history's time, until the caller's own limit applies.
-local function shorten_retention(first)
-  retention = math.max(tonumber(ARGV[3]), math.min(retention, math.floor((now - time_of(first)) * 7 / 8)))
+-- set_epoch() has made sure that Redis accepts the write.
+local function shorten_retention(first, is_adopted)
+  retention = math.max(own_retention, math.min(retention, math.floor((now - time_of(first)) * 7 / 8)))
+  if is_adopted then write('HSET', state, 'yielded', whole(now)) end
 end
 
 local function keep_alive()
@@ -113,8 +123,8 @@ if role == 'probe' then return probe() end
 local renew_keys = role == 'guest' and select(2, as_guest(key_ttl)) or keep_alive
 local is_full = set_epoch()
 local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored', 'dropped', 'limits',
-                       'summaries')
-local stored_limits, summaries = row[8], row[9]
+                       'summaries', 'yielded')
+local stored_limits, summaries, yielded = row[8], row[9], tonumber(row[10] or '')
 local limits = settings and adopt_limits(stored_limits)
 local epoch, last, gone, cursor = row[1] or '', newest(stream, row[2]), row[3] or '0-0', row[5] or '0'
 note = row[4]
@@ -122,7 +132,9 @@ if last ~= (row[2] or '0-0') then write('HSET', state, 'last', last) end
 local dropped = newest_drop(row[7])
 local unstored = update_unstored(row[6], last) or dropped and ''
 local first, length, begun = oldest(number_of(last), read_only)
-if limits and first ~= '' and (is_full or mode == 'full') then shorten_retention(first) end
+if limits and first ~= '' and (is_full or mode == 'full' and is_refusal_current(yielded)) then
+  shorten_retention(first, limits[1] > own_retention)
+end
 if not read_only and first ~= '' and time_of(first) < now - retention then
   gone = trim_by_age() or gone
   first, length, begun = oldest(number_of(last))

@@ -2,6 +2,7 @@
  * note of it; by a real redis-server. */
 #include "base/list.h"
 #include "fixtures/script.h"
+#include "harness/until.h"
 #include <sys/param.h>
 
 START_TEST(trims)
@@ -111,6 +112,61 @@ START_TEST(notes_that_all_is_trimmed)
         "a", large, NULL);
     ck_assert_str_eq(facts("60000"), "heard 0, last 1, first none, 0 there, 0 before");
     ck_assert_str_eq(gone, ask("HGET t last", NULL));
+}
+END_TEST
+
+/* Redis has replayed 40 entries of a torn call, and later calls have used their numbers again. In
+ * the second run, a size limit has once trimmed the events up to number 100. */
+START_TEST(repeated_numbers_trim_nothing_within_the_limits)
+{
+    int cut = _i ? 100 : 0;
+    server_command(server, "CONFIG SET stream-node-max-entries 2");
+    for (int i = 1; i <= 40; i++)
+        server_command(server, "XADD s 1000-%d c a e {}", cut + i);
+    for (int i = 1; i <= 10; i++)
+        server_command(server, "XADD s 2000-%d c a e {}", cut + i);
+    server_command(server, "HSET t last 2000-%d added 0 parts %d:0", cut + 10, cut);
+    server_command(server, "HSET t count %s", _i ? "110 500 100 100" : "10 500 100 0");
+
+    for (int i = 1; i <= 32; i++) {
+        char first[12];
+        snprintf(first, sizeof first, "%d", i);
+        APPEND("0", first, "a", "{");
+    }
+    ck_assert_int_eq(server_command(server, "XLEN s"), 82);
+}
+END_TEST
+
+/* The barrier of a service with default limits, whose events Redis has refused so long ago. Returns
+ * the number of events that are left. */
+static long long report_refusal(const char *age_ms)
+{
+    run(EVB_SCRIPT_FENCE, "3", "s", "t", "l", "in", "fence:1", "3600000", "86400000", "", "",
+        "?3600000 ?1000000 ?268435456", "full", age_ms, NULL);
+    ck_assert_msg(*story == '{', "%s", story);
+    return server_command(server, "XLEN s");
+}
+
+/* There is one event for each of the last 100 hours, and a service has set history.ttl=8d. */
+START_TEST(one_overflow_costs_one_eighth)
+{
+    long long now_ms = now_wall_us() / 1000;
+    for (int i = 1; i <= 100; i++)
+        server_command(server, "XADD s %lld-%d c a e {}", now_ms - (101 - i) * 3600000LL, i);
+    server_command(server, "HSET t limits %s", "691200000 99999999999999 0 0 0 0");
+
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory 1"), 0);
+    ck_assert_int_eq(report_refusal("600000"), 87);
+    ck_assert_int_eq(report_refusal("600000"), 76); /* Redis is still full */
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory 0"), 0);
+    for (int i = 0; i < 15; i++)
+        ck_assert_int_eq(report_refusal("600000"), 76);
+
+    /* The script cannot see that Redis refuses a large event, so a later refusal counts. */
+    server_command(server, "HSET t yielded %lld", now_ms - 5000);
+    ck_assert_int_eq(report_refusal("0"), 66);
+    server_command(server, "HSET t yielded %lld", now_ms + 3600000); /* the clock has gone back */
+    ck_assert_int_eq(report_refusal("0"), 57);
 }
 END_TEST
 
@@ -297,5 +353,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, barrier_removes_invalid_latest_positions);
     tcase_add_test(tests, notes_what_it_trimmed);
     tcase_add_test(tests, notes_that_all_is_trimmed);
+    tcase_add_loop_test(tests, repeated_numbers_trim_nothing_within_the_limits, 0, 2);
+    tcase_add_test(tests, one_overflow_costs_one_eighth);
     return suite_run(suite, argc, argv);
 }
