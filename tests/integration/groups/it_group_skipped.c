@@ -6,6 +6,7 @@
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <stdlib.h>
 #include <string.h>
 
 #define SKIPPED "group g is new", "discards its waiting jobs"
@@ -83,6 +84,56 @@ START_TEST(job_that_has_left_the_history_causes_no_warning)
 }
 END_TEST
 
+/* A job is stored between the call that subscribes and the creation of the group. */
+static void join_busy_type(evbus *bus, const char *type)
+{
+    atomic_int is_held = 0;
+    log_watch(bus);
+    expect_connected(bus, SOON);
+    bus_hold_loop(bus, &is_held);
+    bus_subscribe(bus, type, "group=g", handle_count, &handled);
+    int64_t subscribed_ms = now_wall_us() / 1000;
+    EXPECT_SOON(now_wall_us() / 1000 > subscribed_ms + 10);
+    store(type);
+    is_held = 0;
+
+    expect_count(&handled, 1, SOON);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    bus_end(bus);
+}
+
+START_TEST(busy_type_warns_only_if_it_has_earlier_jobs)
+{
+    for (int i = 0; i < 200; i++)
+        bus_publish(producer, "job.other", "1");
+    store("job.other");
+    join_busy_type(server_bus(server, NULL), _i ? "job" : "job.a");
+    ck_assert_int_eq(log_count(SKIPPED), !_i);
+}
+END_TEST
+
+static long long bytes_sent_by_redis(void)
+{
+    static const char label[] = "total_net_output_bytes:";
+    char *stats = server_text(server, "INFO stats");
+    long long bytes = atoll(strstr(stats, label) + strlen(label));
+    free(stats);
+    return bytes;
+}
+
+START_TEST(search_for_earlier_jobs_fetches_no_data)
+{
+    static char number[500000];
+    memset(number, '1', sizeof number - 1);
+    bus_publish(producer, "job.a", number);
+    store("job.other");
+    long long before = bytes_sent_by_redis();
+    join_busy_type(server_bus(server, NULL), "job.a");
+    ck_assert_int_eq(log_count(SKIPPED), 1);
+    ck_assert_int_lt(bytes_sent_by_redis() - before, sizeof number / 2);
+}
+END_TEST
+
 START_TEST(tool_names_its_own_flag)
 {
     char *argv[] = {
@@ -101,6 +152,8 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, only_the_first_worker_warns_and_the_remedy_works, 120);
     suite_add_loop(suite, NULL, other_groups_do_not_warn, 120, EVB_COUNT(quiet));
     suite_add(suite, NULL, job_that_has_left_the_history_causes_no_warning, 120);
+    suite_add_loop(suite, NULL, busy_type_warns_only_if_it_has_earlier_jobs, 120, 2);
+    suite_add(suite, NULL, search_for_earlier_jobs_fetches_no_data, 120);
     suite_add(suite, NULL, tool_names_its_own_flag, 120);
     return suite_run(suite, argc, argv);
 }
