@@ -501,6 +501,18 @@ void evb_outbox_expire(struct evb_outbox *outbox)
     evb_outbox_finish_flushes(outbox);
 }
 
+int64_t evb_outbox_next_age_limit_ms(struct evb_outbox *outbox)
+{
+    evb_outbox_find(outbox, EVB_FIND_QUEUED);
+    EVB_OUTBOX_EACH(outbox, EVB_FIND_QUEUED, node) {
+        const struct evb_item *item = evb_item_of(node);
+        int64_t end_ms = evb_outbox_end_ms(outbox, item);
+        if (item->state == EVB_ITEM_QUEUED && end_ms < item->expires_ms)
+            return end_ms;
+    }
+    return INT64_MAX;
+}
+
 void evb_outbox_begin_closing(struct evb_account *account)
 {
     account->closing = true;

@@ -154,6 +154,8 @@ void evb_outbox_trim(struct evb_outbox *outbox);
 /* Records in the outbox file where the window of all the account's outboxes begins. */
 void evb_outbox_save_window(struct evb_outbox *outbox);
 void evb_outbox_expire(struct evb_outbox *outbox);
+/* When outbox.age next ends an event: monotonic; INT64_MAX: never. It may visit all events. */
+int64_t evb_outbox_next_age_limit_ms(struct evb_outbox *outbox);
 /* The bus is closing: follow-ups expire from now on, in all the account's outboxes. */
 void evb_outbox_begin_closing(struct evb_account *account);
 void evb_outbox_abandon(struct evb_outbox *outbox, int error); /* the bus ends: FAILED or UNKNOWN */

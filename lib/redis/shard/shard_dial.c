@@ -35,7 +35,8 @@ bool evb_redis_state_may(enum evb_redis_state from, enum evb_redis_state to)
 
 /* ---- the two connections ---- */
 
-enum { MOVE_MS = 700 }; /* buses that follow a failover connect within this time */
+enum { MOVE_MS = 700 };              /* buses that follow a failover connect within this time */
+enum { EXTRA_LOGIN_LEAD_MS = 2000 }; /* enough to find a distant master and connect with TLS */
 
 static void dial(struct evb_redis *redis);
 
@@ -53,8 +54,11 @@ void evb_redis_enter(struct evb_redis *redis, enum evb_redis_state to, const cha
         return;
     }
     atomic_store(&redis->state, to);
-    if (to == EVB_REDIS_READY)
+    if (to == EVB_REDIS_READY) {
         atomic_store(&redis->outbox.resumed_us, evb_clock_mono_us());
+        redis->extra_login.is_used = false;
+        redis->extra_login.pause_end_ms = 0;
+    }
     atomic_store(&redis->outbox.up, to == EVB_REDIS_READY);
     evb_log(redis->log, EVBUS_LOG_DEBUG, "redis: %s -> %s (%s)", evb_redis_state_name(from),
             evb_redis_state_name(to), why);
@@ -83,16 +87,38 @@ static void hang_up(struct evb_redis *redis)
     atomic_store(&redis->rtt_us, -1);
 }
 
+static void start_retry_timer(struct evb_redis *redis)
+{
+    atomic_store(&redis->retry_at_ms, redis->retry.at_ms);
+    evb_timer_set(&redis->timer, evb_retry_wait_ms(&redis->retry, &redis->client->login));
+}
+
 static void wait_to_retry(struct evb_redis *redis, int error, int64_t wait_ms)
 {
     evb_retry_plan(&redis->retry, &redis->client->login, error, wait_ms);
-    atomic_store(&redis->retry_at_ms, redis->retry.at_ms);
-    evb_timer_set(&redis->timer, evb_retry_wait_ms(&redis->retry, &redis->client->login));
+    start_retry_timer(redis);
+}
+
+/* A refused extra login neither postpones the next attempt nor counts towards
+ * reconnect.max.retries. False: this failure is another one. */
+static bool resume_pause(struct evb_redis *redis, int error)
+{
+    int64_t end_ms = redis->extra_login.pause_end_ms;
+    redis->extra_login.pause_end_ms = 0;
+    if (error != EVBUS_EAUTH || end_ms <= evb_clock_mono_ms())
+        return false;
+
+    evb_retry_plan(&redis->retry, &redis->client->login, error, 0);
+    redis->retry.at_ms = end_ms;
+    start_retry_timer(redis);
+    return true;
 }
 
 static void back_off(struct evb_redis *redis, int error, const char *why)
 {
     evb_redis_enter(redis, EVB_REDIS_BACKOFF, why);
+    if (resume_pause(redis, error))
+        return;
     atomic_store(&redis->attempts, redis->backoff.attempts + 1);
     if (!redis->moves && redis->set.max_retries >= 0 &&
         redis->backoff.attempts >= redis->set.max_retries) {
@@ -282,6 +308,34 @@ void evb_redis_start(struct evb_redis *redis)
         dial(redis);
     else if (rc != 0)
         evb_redis_lose(redis, rc, evbus_last_error());
+}
+
+static bool may_try_extra_login(const struct evb_redis *redis)
+{
+    return evb_redis_state(redis) == EVB_REDIS_BACKOFF && redis->retry.refused &&
+           !redis->extra_login.is_used;
+}
+
+int64_t evb_redis_extra_login_lead_ms(const struct evb_redis *redis)
+{
+    return may_try_extra_login(redis) ? EXTRA_LOGIN_LEAD_MS : 0;
+}
+
+/* All partitions try at once, so that they share one lookup and one login to each master. */
+void evb_redis_try_extra_login(struct evb_redis *redis)
+{
+    if (!may_try_extra_login(redis) ||
+        evb_outbox_next_age_limit_ms(&redis->outbox) > evb_clock_mono_ms() + EXTRA_LOGIN_LEAD_MS)
+        return;
+
+    EVB_LIST_EACH(&redis->outbox.account->outboxes, node) {
+        struct evb_redis *shard = evb_container(node, struct evb_redis, outbox.node);
+        if (!may_try_extra_login(shard))
+            continue;
+        shard->extra_login.is_used = true;
+        shard->extra_login.pause_end_ms = shard->retry.at_ms;
+        evb_redis_start(shard);
+    }
 }
 
 void evb_redis_stop(struct evb_redis *redis)

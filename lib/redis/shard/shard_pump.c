@@ -179,7 +179,7 @@ static void plan_expiry(struct evb_redis *redis)
         evb_timer_stop(&redis->expiry);
         return;
     }
-    int64_t in_ms = at_ms - evb_clock_mono_ms();
+    int64_t in_ms = at_ms - evb_redis_extra_login_lead_ms(redis) - evb_clock_mono_ms();
     evb_timer_within(&redis->expiry, in_ms > EXPIRY_PAUSE_MS ? in_ms + 1 : EXPIRY_PAUSE_MS);
 }
 

@@ -465,6 +465,104 @@ START_TEST(the_password_is_mended)
 }
 END_TEST
 
+/* Starts an outage in which Redis refuses the login. Events expire after ten seconds. */
+static void refuse_logins(void)
+{
+    scripted_answer(server, "HELLO", "-WRONGPASS x\r\n", 0);
+    redis.outbox.max_age_ms = 10000;
+    story[0] = '\0';
+    if (evb_redis_state(&redis) == EVB_REDIS_READY)
+        lose(EVBUS_EAWAY, "closed");
+    else
+        start();
+    await_story("handshake backoff ");
+}
+
+static void expect_failed_attempts_after(int ms, int count)
+{
+    run_for(base, ms);
+    ck_assert_int_eq(evb_metrics_read(&metrics, EVB_COUNT_connect_errors), count);
+}
+
+/* The events arrive during the pause. One with a short time to live causes no attempt. */
+START_TEST(refused_login_is_retried_before_events_expire)
+{
+    ck_assert_int_eq(open_redis(), 0);
+    for (int outage = 1; outage <= 3; outage++) {
+        refuse_logins();
+        run_for(base, 5000);
+        publish(1, 3000);
+        publish(2, 0);
+        expect_failed_attempts_after(7500, outage);
+        scripted_answer(server, "HELLO", NULL, 0);
+        await(EVB_REDIS_READY);
+        await_story("a2 ");
+    }
+}
+END_TEST
+
+/* The regular attempts keep their times, and only they count towards reconnect.max.retries. */
+START_TEST(wrong_password_gets_one_extra_attempt)
+{
+    set.max_retries = 2;
+    ck_assert_int_eq(open_redis(), 0);
+    refuse_logins();
+    publish(1, 0);
+    expect_failed_attempts_after(9000, 2);
+    publish(2, 0);
+    expect_failed_attempts_after(20000, 2);
+    expect_failed_attempts_after(2000, 3);
+    publish(3, 0);
+    expect_failed_attempts_after(28000, 3);
+    expect_failed_attempts_after(2000, 4);
+    ck_assert_int_eq(evb_redis_state(&redis), EVB_REDIS_OFF);
+}
+END_TEST
+
+/* Redis has acknowledged the first event, and the second has no age limit, as with outbox.file. */
+START_TEST(no_extra_attempt_without_an_event_to_save)
+{
+    come_up();
+    redis.outbox.max_age_ms = 10000;
+    publish(1, 0);
+    await_story("a1 ");
+    refuse_logins();
+    expect_failed_attempts_after(12000, 1);
+    redis.outbox.max_age_ms = 0;
+    publish(2, 5000);
+    expect_failed_attempts_after(17000, 1);
+}
+END_TEST
+
+static void ignore_state(enum evb_redis_state from, enum evb_redis_state to, const char *why,
+                         void *user)
+{
+    (void)from, (void)to, (void)why, (void)user;
+}
+
+/* Partitions share their login, so each must not make an attempt at a time of its own. */
+START_TEST(partitions_make_the_extra_attempt_together)
+{
+    static struct evb_redis other;
+    const struct evb_redis_hooks other_hooks = {.state = ignore_state};
+    ck_assert_int_eq(open_redis(), 0);
+    evb_fault_init(&other.fault);
+    ck_assert_int_eq(
+        evb_redis_init(&other, &set, &loop, &evb_test_log, &metrics, &other_hooks, NULL), 0);
+    evb_loop_begin(&loop);
+    evb_redis_start(&other);
+    evb_loop_end(&loop);
+    refuse_logins();
+
+    publish(1, 0);
+    expect_failed_attempts_after(7000, 2);
+    expect_failed_attempts_after(2000, 4);
+    evb_redis_stop(&other);
+    evb_redis_fini(&other);
+    evb_list_remove(&other.outbox.node);
+}
+END_TEST
+
 /* In a Cluster it is the lookup of the slots that sends the password. */
 START_TEST(a_cluster_gets_a_refused_password_once)
 {
@@ -599,6 +697,10 @@ int main(void)
     tcase_add_loop_test(tests, dials_in_vain, 0, (int)EVB_COUNT(obstacles));
     tcase_add_test(tests, the_password_changes);
     tcase_add_test(tests, the_password_is_mended);
+    tcase_add_test(tests, refused_login_is_retried_before_events_expire);
+    tcase_add_test(tests, wrong_password_gets_one_extra_attempt);
+    tcase_add_test(tests, no_extra_attempt_without_an_event_to_save);
+    tcase_add_test(tests, partitions_make_the_extra_attempt_together);
     tcase_add_test(tests, a_cluster_gets_a_refused_password_once);
     tcase_add_test(tests, the_program_has_the_password);
     tcase_add_test(tests, no_password_for_any_address);
