@@ -230,6 +230,10 @@ void evb_recover_ready(struct evb_partition *part)
     part->was_ready = true;
     if (from_us && !recovers)
         announce_window(part, from_us, EVB_LOSS_OUTAGE, part->gap_reason);
+    else if (from_us && redis->recovery.other.is_found)
+        announce_window(part, from_us, EVB_LOSS_UNKEPT,
+                        "the connection was down, and some publishers store their events in "
+                        "another history (see the earlier warning)");
     else if (from_us && unstored)
         announce_window(part, from_us, EVB_LOSS_UNKEPT,
                         "the connection was down, and not all events are stored in the history");
@@ -334,9 +338,28 @@ static bool hand_over(void *user)
     return !any_sub(part, evb_receive_reads_for);
 }
 
+static void on_other_history(void *user)
+{
+    const struct evb_partition *part = user;
+    EVB_PARTITIONS(part->bus, earlier)
+        if (earlier != part && earlier->redis.recovery.other.is_found)
+            return;
+    evb_log(&part->bus->log, EVBUS_LOG_WARNING,
+            "events arrive that are stored in another history, so they cannot be recovered after "
+            "an outage: give all services the same redis.db and key.prefix, or give separate "
+            "systems their own key.prefix");
+}
+
 /* open.c adds `answers` and `rolled_back`. */
-const struct evb_recovery_hooks evb_recover_hooks = {
-    on_entry, on_held, on_gap, on_live, NULL, wants, room, NULL, lost_group_type, hand_over};
+const struct evb_recovery_hooks evb_recover_hooks = {.entry = on_entry,
+                                                     .held = on_held,
+                                                     .gap = on_gap,
+                                                     .live = on_live,
+                                                     .wants = wants,
+                                                     .room = room,
+                                                     .lost_group_type = lost_group_type,
+                                                     .hand_over = hand_over,
+                                                     .other_history = on_other_history};
 
 /* A group with a pattern is fed from the history. */
 static bool depends_on_history(const struct evb_partition *part, const evbus_sub *sub)

@@ -183,6 +183,13 @@ void evb_recovery_facts(struct evb_recovery *recovery)
     recovery->hooks->answers(recovery->user);
 }
 
+void evb_recovery_compare_ends(struct evb_recovery *recovery)
+{
+    if (evb_other_history_judge(&recovery->other, &recovery->stream->facts) &&
+        recovery->hooks->other_history)
+        recovery->hooks->other_history(recovery->user);
+}
+
 void evb_recovery_proven(struct evb_recovery *recovery)
 {
     if (recovery->reader.running)
@@ -275,6 +282,7 @@ bool evb_recovery_again(struct evb_recovery *recovery, bool itself)
 void evb_recovery_lost(struct evb_recovery *recovery)
 {
     evb_reader_stop(&recovery->reader);
+    evb_other_history_disconnect(&recovery->other);
     recovery->waiting = recovery->waiting || recovery->cursor.known;
     recovery->noted = (struct evb_position){0, 0};
     memset(recovery->cursor.fresh, 0, sizeof recovery->cursor.fresh); /* the next proof is later */
@@ -302,6 +310,9 @@ void evb_recovery_away(struct evb_recovery *recovery)
 
 bool evb_recovery_takes(struct evb_recovery *recovery, evbus_event *event)
 {
+    if (event->node.ptr &&
+        event->seq) /* another program's message may have a position of its own */
+        evb_other_history_hear(&recovery->other, event->position);
     if (recovery->waiting) {
         if (evb_position_compare(event->position, recovery->noted) > 0)
             recovery->noted = event->position;

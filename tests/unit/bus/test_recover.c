@@ -7,6 +7,7 @@
 #include "harness/bus.h"
 #include "harness/server.h"
 #include "harness/until.h"
+#include "redis/shard/access.h"
 
 static struct server *real;
 static int64_t since_us; /* Unix time before what may be lost */
@@ -451,6 +452,136 @@ START_TEST(history_comes_late)
 }
 END_TEST
 
+/* ---- another database ---- */
+
+static const char other_warning[] = "stored in another history";
+static evbus *publisher;
+
+static void watch_publisher(const char *key, const char *value)
+{
+    log_watch(bus);
+    publisher = server_bus(real, key, value, NULL);
+    expect_connected(publisher, 10000);
+}
+
+static void publish_and_flush(const char *type, int count, int flags)
+{
+    for (int i = 0; i < count; i++) {
+        evbus_event *event = evbus_event_new(type);
+        ck_assert_int_gt(evbus_publish_event(publisher, event, flags), 0);
+        evbus_event_unref(event);
+    }
+    ck_assert_int_eq(evbus_flush(publisher, suite_patience(10000)), 0);
+}
+
+/* The bus receives all that was published, and then a barrier. */
+static void pass_barrier(void)
+{
+    struct evb_redis *redis = &bus->partition->redis;
+    unsigned before = redis->recovery.proofs;
+    evb_redis_read_time(redis);
+    while (redis->recovery.proofs == before)
+        event_base_loop(base, EVLOOP_ONCE);
+    story[0] = '\0';
+}
+
+/* This database has fewer events than the other, or more. */
+START_TEST(other_database_is_reported)
+{
+    connect_here("redis.ping.interval", "1h");
+    others_publish("x", _i * 20, 0);
+    watch_publisher("redis.db", "1");
+    pass_barrier();
+    for (int i = 0; i < 6; i++) {
+        publish_and_flush("a", 1, 0);
+        pass_barrier();
+    }
+    ck_assert_int_eq(log_warnings(other_warning, "redis.db"), 1);
+
+    for (int i = 0; i < 2; i++) {
+        cut();
+        int64_t connects = evbus_stat(bus, "connects");
+        ck_assert(run_until(base, is_back, &connects, suite_patience(10000)));
+        await((char[]){"gap:unkept:-1 "});
+        story[0] = '\0';
+    }
+    ck_assert_int_eq(log_warnings(other_warning), 1);
+    bus_end(publisher);
+}
+END_TEST
+
+static void command(const char *text)
+{
+    ck_assert_msg(server_command(real, text) >= 0, "%s: %s", text, server_error());
+}
+
+static void publish_unstored(int round)
+{
+    publish_and_flush("a", round, EVBUS_NO_HISTORY);
+}
+
+static void publish_foreign(int round)
+{
+    char text[100];
+    int length = snprintf(text, sizeof text, "{\"data\":1,\"position\":\"%lld-%d\"}",
+                          (long long)now_wall_us() / 1000, 100 + round);
+    server_publish(real, "evbus:events:a", text, (size_t)length);
+}
+
+static void flush_after_events(int round)
+{
+    publish_and_flush("a", round, 0);
+    command("FLUSHALL");
+}
+
+static void restore_old_snapshot(int round)
+{
+    if (round == 1)
+        command("SAVE");
+    publish_and_flush("a", round, 0);
+    command("DEBUG RELOAD NOSAVE");
+}
+
+/* What a failover behind a proxy looks like: each new master lacks the last events. */
+static void lose_last_events(int round)
+{
+    publish_and_flush("x", 2, 0);
+    publish_and_flush("a", 1, 0);
+    command("SAVE");
+    publish_and_flush("a", round, 0);
+    command("DEBUG RELOAD NOSAVE");
+}
+
+/* No barrier sees that the history has shrunk. */
+static void restore_and_grow(int round)
+{
+    if (round == 1)
+        command("SAVE");
+    command("DEBUG RELOAD NOSAVE");
+    publish_and_flush("a", 2 * round, 0);
+}
+
+static void (*const harmless[])(int round) = {publish_unstored,   publish_foreign,
+                                              flush_after_events, restore_old_snapshot,
+                                              lose_last_events,   restore_and_grow};
+
+START_TEST(one_database_causes_no_warning)
+{
+    connect_here("redis.ping.interval", "1h");
+    watch_publisher("failover.window", "0");
+    pass_barrier();
+    for (int round = 1; round <= 5; round++) {
+        int64_t received = evbus_stat(bus, "received");
+        harmless[_i](round);
+        pass_barrier();
+        ck_assert_int_gt(evbus_stat(bus, "received"), received);
+    }
+    ck_assert_int_eq(evbus_stat(bus, "disconnects"), 0);
+    ck_assert_int_eq(log_count(other_warning), 0);
+    bus_end(publisher);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("recover");
@@ -471,5 +602,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, opened_while_away, 0, 2);
     tcase_add_loop_test(tests, connected_at_once, 0, 2);
     tcase_add_test(tests, history_comes_and_goes);
+    tcase_add_loop_test(tests, other_database_is_reported, 0, 2);
+    tcase_add_loop_test(tests, one_database_causes_no_warning, 0, (int)EVB_COUNT(harmless));
     return suite_run(suite, argc, argv);
 }
