@@ -546,6 +546,14 @@ int evbus_leader_delete(evbus *bus, const char *name, int timeout_ms);
 int evbus_durable_skip_async(evbus *bus, const char *name, const char *id, int timeout_ms,
                              evbus_done_fn fn, void *user);
 int evbus_durable_skip(evbus *bus, const char *name, const char *id, int timeout_ms);
+/* Moves a checkpoint that no process is using, and returns 1. `kind`, `name`, `pattern` and
+ * `position` are as in evbus_durables_json(), and `to` is a value of from=. Waits for the lease of
+ * a crashed holder. EVBUS_EREMOTE: the checkpoint is no longer at `position`. */
+int evbus_durable_move_async(evbus *bus, const char *kind, const char *name, const char *pattern,
+                             const char *position, const char *to, int timeout_ms, evbus_done_fn fn,
+                             void *user);
+int evbus_durable_move(evbus *bus, const char *kind, const char *name, const char *pattern,
+                       const char *position, const char *to, int timeout_ms);
 
 /*
  * ---- services: see "man evbus_services_json" ----

@@ -2,6 +2,7 @@
  * Main thread. */
 #include "cli.h"
 #include "fields.h"
+#include "move.h"
 #include "output.h"
 #include "print.h"
 #include "progress.h"
@@ -11,7 +12,7 @@
 #include <string.h>
 
 enum { FLAG_YES = CLI_OWN };
-enum { CONNECT_MS = 5000, LIST_MS = 60000, SKIP_MS = 15000, NAMES_MS = 500 };
+enum { CONNECT_MS = 5000, LIST_MS = 60000, HOLDER_MS = 15000, NAMES_MS = 500 };
 
 struct durables {
     int64_t wait_ms; /* 0: not given */
@@ -19,8 +20,8 @@ struct durables {
 };
 
 static const struct cli_flag flags[] = {
-    {FLAG_YES, "yes", NULL, "delete without asking for confirmation", NULL},
-    {'W', "timeout", "TIME", "wait for Redis (default 5s), a list (1m), a skip (15s)", NULL},
+    {FLAG_YES, "yes", NULL, "delete or move without asking for confirmation", NULL},
+    {'W', "timeout", "TIME", "wait for Redis (default 5s), a list (1m), a holder (15s)", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -109,18 +110,23 @@ static void add_services(evbus *bus, json_t *rows)
     json_decref(fleet);
 }
 
-static int list(const struct cli *cli, evbus *bus, bool leaders, int wait_ms)
+/* NULL: the error is set. */
+static json_t *read_rows(const struct cli *cli, evbus *bus, bool leaders, int wait_ms)
 {
     progress_begin(cli, PROGRESS_QUERY, "scanning keys", 0);
-    char *text = evbus_durables_json(bus, wait_ms);
+    char *text = evbus_durables_json(bus, wait_ms ? wait_ms : LIST_MS);
     progress_end();
-    if (!text)
+    json_t *rows = text ? select_rows(text, leaders ? "leader" : "durable") : NULL;
+    if (text && !rows)
+        evbus_set_error(EVBUS_ENOMEM, "out of memory");
+    return rows;
+}
+
+static int list(const struct cli *cli, evbus *bus, bool leaders, int wait_ms)
+{
+    json_t *rows = read_rows(cli, bus, leaders, wait_ms);
+    if (!rows)
         return cli_fail();
-    json_t *rows = select_rows(text, leaders ? "leader" : "durable");
-    if (!rows) {
-        cli_error("out of memory");
-        return CLI_ERROR;
-    }
     add_services(bus, rows);
     if (cli->json)
         return print_json_take(stdout, rows) ? CLI_OK : CLI_ERROR;
@@ -165,12 +171,36 @@ static int skip_event(const struct cli *cli, evbus *bus, const char *name, const
     return CLI_OK;
 }
 
+static int move(const struct cli *cli, evbus *bus, const struct cli_command *command,
+                const struct durables *durables)
+{
+    int wait_ms = (int)durables->wait_ms;
+    json_t *rows = read_rows(cli, bus, command == &cli_leaders, wait_ms);
+    if (!rows)
+        return cli_fail();
+    const struct move request = {.search = {cli, bus, wait_ms ? wait_ms : CONNECT_MS},
+                                 .command = command,
+                                 .name = cli->words[1],
+                                 .when = cli->words[2],
+                                 .pattern = cli->count == 4 ? cli->words[3] : NULL,
+                                 .yes = durables->yes,
+                                 .holder_ms = wait_ms ? wait_ms : HOLDER_MS};
+    int status = move_checkpoints(&request, rows);
+    json_decref(rows);
+    return status;
+}
+
 static int check(struct cli *cli, const struct cli_command *command, bool yes)
 {
     if (cli->count == 1 && strcmp(cli->words[0], "list") == 0)
         cli->count = 0;
     if (cli->count == 0)
-        return yes ? cli_usage(command->name, "--yes applies only to delete NAME") : CLI_OK;
+        return yes ? cli_usage(command->name, "--yes applies only to delete NAME and move")
+                   : CLI_OK;
+    if (strcmp(cli->words[0], "move") == 0)
+        return cli->count == 3 || cli->count == 4
+                   ? CLI_OK
+                   : cli_usage(command->name, "move takes NAME WHEN [PATTERN]");
     if (command == &cli_leaders && strcmp(cli->words[0], "delete") != 0)
         return cli_usage("leaders", "unexpected argument \"%s\"", cli->words[0]);
     if (cli_check_subcommand(cli, command) != CLI_OK)
@@ -196,13 +226,15 @@ static int execute(struct cli *cli, const struct cli_command *command, int argc,
     evbus *bus = cli_open(cli);
     int connect_ms = wait_ms ? wait_ms : CONNECT_MS;
     status = bus ? cli_connect(bus, connect_ms) : cli->status;
-    if (status == CLI_OK && cli->count == 3)
-        status = skip_event(cli, bus, cli->words[1], cli->words[2], wait_ms ? wait_ms : SKIP_MS);
+    if (status == CLI_OK && cli->count && strcmp(cli->words[0], "move") == 0)
+        status = move(cli, bus, command, &durables);
+    else if (status == CLI_OK && cli->count == 3)
+        status = skip_event(cli, bus, cli->words[1], cli->words[2], wait_ms ? wait_ms : HOLDER_MS);
     else if (status == CLI_OK && cli->count)
         status = delete_one(cli, bus, command == &cli_leaders, cli->words[1],
                             wait_ms ? wait_ms : CONNECT_MS);
     else if (status == CLI_OK)
-        status = list(cli, bus, command == &cli_leaders, wait_ms ? wait_ms : LIST_MS);
+        status = list(cli, bus, command == &cli_leaders, wait_ms);
     evbus_free(bus);
     return status;
 }
@@ -222,17 +254,23 @@ static int run_leaders(struct cli *cli, int argc, char **argv)
     "BEHIND counts the events of all types after the checkpoint, and LAG is the age\n"             \
     "of the oldest. Both are 0 if none of these events matches PATTERN.\n"
 
+#define MOVE_NOTES                                                                                 \
+    "move changes the checkpoint of a stopped or crashing subscription, after showing\n"           \
+    "what that skips or repeats. WHEN is next (past one event), now, all, an age\n"                \
+    "(10m), an RFC 3339 time, or the position after which it is to resume.\n"
+
 const struct cli_command cli_durables = {
     .name = "durables",
-    .words = "[FLAG]... [list | delete NAME | skip NAME ID]",
-    .subcommands = "list delete skip",
-    .summary = "List durable subscriptions, delete one, or skip an event",
-    .notes = COLUMN_NOTES
+    .words = "[FLAG]... [list | delete NAME | move NAME WHEN [PATTERN] | skip NAME ID]",
+    .subcommands = "list delete move skip",
+    .summary = "List durable subscriptions, move or delete one, or skip an event",
+    .notes = COLUMN_NOTES MOVE_NOTES
     "delete removes the checkpoint of a subscription that has no holder.\n"
     "skip makes a running subscription or leader pass an event that it is retrying.\n"
     "\n"
     "Examples:\n"
     "  evbus durables\n"
+    "  evbus durables move totals 10m\n"
     "  evbus durables delete audit\n",
     .flags = flags,
     .run = run_durables,
@@ -242,11 +280,11 @@ const struct cli_command cli_durables = {
 
 const struct cli_command cli_leaders = {
     .name = "leaders",
-    .words = "[FLAG]... [list | delete NAME]",
-    .subcommands = "list delete",
-    .summary = "List leaders with their lag, or delete one",
+    .words = "[FLAG]... [list | delete NAME | move NAME WHEN [PATTERN]]",
+    .subcommands = "list delete move",
+    .summary = "List leaders with their lag, or move or delete one",
     .notes = COLUMN_NOTES
-    "TOKEN is the fencing token.\n"
+    "TOKEN is the fencing token.\n" MOVE_NOTES
     "delete removes a leader that has no holder. Its token still never decreases.\n",
     .flags = flags,
     .run = run_leaders,

@@ -8,6 +8,11 @@
 
 enum { NOW, IDLE, OWNER, FENCE, HEAD };
 
+bool evb_holder_copy(char *to, size_t room, const char *text)
+{
+    return text && *text && (size_t)snprintf(to, room, "%s", text) < room;
+}
+
 void evb_holder_add_key(struct evb_admin *call, const char *kind, const char *name,
                         struct evb_args *args)
 {

@@ -17,6 +17,8 @@ struct evb_holder { /* borrowed from the reply */
     struct evb_reply *const *checkpoints; /* each {pattern or "", "position epoch" or ""} */
 };
 
+/* Copies an argument of a public function. False: it is NULL, empty or too long. Any thread. */
+bool evb_holder_copy(char *to, size_t room, const char *text);
 /* `kind` is "durable" or "leader". */
 void evb_holder_add_key(struct evb_admin *call, const char *kind, const char *name,
                         struct evb_args *args);

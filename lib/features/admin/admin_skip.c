@@ -5,7 +5,6 @@
 #include "base/wait.h"
 #include "features/admin/admin_holder.h"
 #include "redis/shard/access.h"
-#include <stdio.h>
 #include <string.h>
 
 enum { POLL_MS = 100 };
@@ -30,7 +29,8 @@ static int fail_unconfirmed(const char *name)
     return evb_fail(EVBUS_ETIMEDOUT,
                     "the holder of %s has not confirmed the skip: it needs version 0.6.0 or later, "
                     "and answers within lease.ttl once a running attempt has ended; the request "
-                    "can be repeated",
+                    "can be repeated. If the event crashes the process, use the move command of "
+                    "evbus durables or evbus leaders",
                     name);
 }
 
@@ -43,8 +43,8 @@ static int fail_unskipped(const struct skip *call)
                         call->name, call->id);
     if (call->exists)
         return evb_fail(EVBUS_EREMOTE,
-                        "no process holds %s: start it, and skip the event when it "
-                        "has failed again",
+                        "no process holds %s: start it, and skip the event when it has failed "
+                        "again; or use the move command of evbus durables or evbus leaders",
                         call->name);
     return evb_fail(EVBUS_ENOENT,
                     "there is no durable subscription or leader %s: evbus durables "
@@ -94,11 +94,6 @@ static void fini(struct evb_admin *base)
     evb_timer_fini(&skip_of(base)->timer);
 }
 
-static bool copy_text(char *to, size_t room, const char *text)
-{
-    return text && *text && (size_t)snprintf(to, room, "%s", text) < room;
-}
-
 /* Any thread. NULL: an error. */
 static struct evb_admin *skip_new(evbus *bus, const char *name, const char *id, int timeout_ms)
 {
@@ -109,8 +104,8 @@ static struct evb_admin *skip_new(evbus *bus, const char *name, const char *id, 
     call->base.fini = fini;
     call->base.what = "the event cannot be skipped";
     call->base.rights = "+time +hmget +hset +hdel";
-    if (!copy_text(call->name, sizeof call->name, name) ||
-        !copy_text(call->id, sizeof call->id, id))
+    if (!evb_holder_copy(call->name, sizeof call->name, name) ||
+        !evb_holder_copy(call->id, sizeof call->id, id))
         evb_fail(EVBUS_EINVAL, "skipping needs a name of 1 to %d bytes and an event id of 1 to %d",
                  EVB_HOLDER_NAME_MAX, EVB_TEXT_MAX);
     else if (evb_timer_init(&call->timer, &bus->loop, on_timer, call) == 0)

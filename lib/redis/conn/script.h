@@ -55,6 +55,7 @@ enum evb_script {
     EVB_SCRIPT_DROPS,    /* history/record_drops.lua */
     EVB_SCRIPT_START,    /* lease/save_start.lua */
     EVB_SCRIPT_SKIP,     /* lease/skip_event.lua */
+    EVB_SCRIPT_MOVE,     /* lease/move_checkpoint.lua */
     EVB_SCRIPTS
 };
 

@@ -4,6 +4,8 @@
  * is a program that was compiled against the released header and runs on today's library. The name
  * under which this program is called selects the release: beside_RELEASE.
  */
+#include "harness/must.h"
+#include "harness/bus.h"
 #include "harness/server.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -144,6 +146,54 @@ START_TEST(durable)
         tell(holder, "publish task.a %d %d 0", from + 50, from + 99);
     }
     teardown(m);
+}
+END_TEST
+
+static void move_checkpoint(evbus *bus, const char *kind, const char *to)
+{
+    char position[48] = "";
+    char *listing = evbus_durables_json(bus, suite_patience(FAST_MS));
+    must(listing);
+    ck_assert_int_eq(sscanf(strstr(listing, "\"position\""), "\"position\":\"%47[^\"]", position),
+                     1);
+    evbus_string_free(listing);
+    must(evbus_durable_move(bus, kind, "reports", "task.*", position, to,
+                            suite_patience(FAST_MS)) == 1);
+}
+
+/* The holder is the release, which needs no code for a move. It is stopped first, and killed later. */
+START_TEST(moved_checkpoint)
+{
+    const char *kind = _i ? "leader" : "durable";
+    struct child holder;
+    server = server_start(NULL);
+    evbus *bus = server_bus(server, NULL);
+    expect_connected(bus, FAST_MS);
+    start(&holder, "released");
+    tell(&holder, "sub first ok task.* %s=reports", kind);
+    tell(&holder, "publish task.a 1 20 0");
+    expect_once(&holder, NULL, "first", 1, 20);
+    finish(&holder);
+
+    move_checkpoint(bus, kind, "all");
+    takeover = QUICK_TAKEOVER;
+    start(&holder, "released");
+    tell(&holder, "sub again ok task.* %s=reports", kind);
+    await(&holder, NULL, "again", 1, 20);
+    child_kill(&holder);
+
+    must(bus_publish(bus, "task.a", "{\"n\":21}") >= 0 &&
+         evbus_flush(bus, suite_patience(FAST_MS)) == 0);
+    move_checkpoint(bus, kind, "now");
+    start(&holder, "released");
+    tell(&holder, "publish task.a 22 22 0");
+    server_command(server, "HSET evbus:%s:{0}:reports until 1", kind); /* ends the lease */
+    tell(&holder, "sub last ok task.* %s=reports", kind);
+    await(&holder, NULL, "last", 22, 22);
+    ck_assert_int_eq(strspn(tell(&holder, "marks last 22"), "0"), 21);
+    finish(&holder);
+    bus_end(bus);
+    server_free(server);
 }
 END_TEST
 
@@ -329,6 +379,8 @@ int main(int argc, char **argv)
     add(suite, "history", history);
     add(suite, "outage", outage);
     add(suite, "durable", durable);
+    if (release_is_at_least("0.13.0"))
+        suite_add_loop(suite, NULL, moved_checkpoint, 60, 2);
     add(suite, "group", group);
     add(suite, "group_takeover", group_takeover);
     if (strcmp(release, "first") != 0) /* it has no such groups */

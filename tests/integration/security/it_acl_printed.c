@@ -338,6 +338,15 @@ static int delete_leader(void)
     return result_of(evbus_leader_delete(bus, "retired", WAIT));
 }
 
+static int move_checkpoint(void)
+{
+    leave_checkpoint();
+    char *position = server_text(server, "HGET evbus:durable:{0}:saved place");
+    int rc = evbus_durable_move(bus, "durable", "saved", "task.run", position, "all", WAIT);
+    free(position);
+    return result_of(rc);
+}
+
 static int fail_for_an_hour(evbus_sub *on, evbus_event *event, void *user)
 {
     (void)on, (void)user;
@@ -370,7 +379,7 @@ static void expect_no_group(void)
 enum feature {
     EVENTS, SERVICES, DURABLE, QUERY, TO_GROUP, TO_LIMITED, TO_PATTERN, TO_ORDERED,
     TO_LIMITED_PATTERN, DEDUP, CLAIM, LEADER, WIDENED_LEADER, MEMBER, PATTERN_MEMBER, CONTROL,
-    SCHEDULE, LIST_DURABLES, DELETE_DURABLE, DELETE_GROUP, DELETE_LEADER, SKIP, FEATURES
+    SCHEDULE, LIST_DURABLES, DELETE_DURABLE, DELETE_GROUP, DELETE_LEADER, SKIP, MOVE, FEATURES
 };
 /* clang-format on */
 
@@ -402,6 +411,7 @@ static const struct {
     [DELETE_GROUP] = {"deleting a group", delete_group, expect_no_group},
     [DELETE_LEADER] = {"deleting a leader", delete_leader, NULL},
     [SKIP] = {"skipping an event", skip_event, NULL},
+    [MOVE] = {"moving a checkpoint", move_checkpoint, NULL},
 };
 
 /* ---- the printed ACLs ---- */
@@ -486,10 +496,11 @@ static const struct row {
     {"0.4.0", APP, "+client|tracking", ONE(EVENTS)},
     {"0.6.0", CLERK, LISTING "+hset +hdel +pexpire", ONE(DELETE_LEADER)},
     {"0.6.0", CLERK, HISTORY, ONE(SKIP)},
+    {"0.14.0", CLERK, HISTORY, ONE(MOVE)},
     {"today", NULL, "app", OF_APP},
     {"today", NULL, "pubsub", OF_PUBSUB},
     {"today", NULL, "clerk", ONE(EVENTS)},
-    {"today", NULL, "operator", OF_OPERATOR},
+    {"today", NULL, "operator", OF_OPERATOR | ONE(MOVE)},
 };
 
 /* The table from which the rows under "Least privilege" were written. */
@@ -509,7 +520,7 @@ static const char least_privilege[] =
     "without the `+z` commands, and then poll five times a second while a retry is pending |\n"
     "| Listing durable subscriptions and leaders | scripts, `~evbus:* +time +hscan +pttl +scan "
     "+hmget +xrange`; to delete one, `+del` (a leader: `+hset +hdel +pexpire`) instead of the "
-    "last three; to skip an event, history |\n\n";
+    "last three; to skip an event or move a checkpoint, history |\n\n";
 
 START_TEST(manual_prints_only_tested_rows)
 {
@@ -610,6 +621,7 @@ static const struct row narrow[] = {
     {"", CLERK, HISTORY SORTED_SETS MEMBERS, ONE(SCHEDULE)},
     {"", CLERK, LISTING "+scan +hmget +xrange", ONE(LIST_DURABLES)},
     {"", CLERK, LISTING "+del", ONE(DELETE_DURABLE)},
+    {"", CLERK, SCRIPTS "~evbus:* +time +hscan +hset", ONE(MOVE)},
 };
 
 /* A command is named as "+get" or, by Redis, as "'get'". A key is named by a rule that begins like

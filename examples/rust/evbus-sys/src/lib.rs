@@ -567,6 +567,26 @@ extern "C" {
         id: *const c_char,
         timeout_ms: c_int,
     ) -> c_int;
+    pub fn evbus_durable_move_async(
+        bus: *mut evbus,
+        kind: *const c_char,
+        name: *const c_char,
+        pattern: *const c_char,
+        position: *const c_char,
+        to: *const c_char,
+        timeout_ms: c_int,
+        fn_: evbus_done_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_durable_move(
+        bus: *mut evbus,
+        kind: *const c_char,
+        name: *const c_char,
+        pattern: *const c_char,
+        position: *const c_char,
+        to: *const c_char,
+        timeout_ms: c_int,
+    ) -> c_int;
 
     // services
     pub fn evbus_services_json_async(

@@ -10,13 +10,10 @@
 
 --@include includes/clock.lua
 --@include lease/includes/lifetime.lua
-local key, known, cursor = KEYS[1], {}, '0'
-repeat
-  local page = redis.pcall('HSCAN', key, cursor, 'COUNT', 512)
-  if page.err then return string.find(page.err, 'WRONGTYPE', 1, true) and {} or page end
-  for i = 1, #page[2], 2 do known[page[2][i]] = page[2][i + 1] end
-  cursor = page[1]
-until cursor == '0'
+--@include lease/includes/lease_fields.lua
+local key = KEYS[1]
+local known, refusal = read_fields(key)
+if not known then return refusal end
 
 local owner = (tonumber(known['until'] or '') or 0) > now and known.owner or ''
 if ARGV[1] == 'delete' and owner == '' then redis.pcall('HDEL', KEYS[2], key, 'index ' .. key) end
@@ -30,7 +27,7 @@ local unused, is_listed = time_unused(key, known.lifetime)
 if ARGV[1] == 'list' and not is_listed then return {} end
 local reply = {now, unused, owner, tonumber(known.fence or '') or 0}
 for field, place in pairs(known) do
-  local pattern = string.match(field, '^place:(.-) %d+$') or string.match(field, '^place:(.*)$')
+  local pattern = pattern_of(field)
   if pattern then reply[#reply + 1] = {pattern, place} end
 end
 if #reply == 4 then

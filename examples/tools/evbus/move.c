@@ -1,0 +1,284 @@
+/* move.c - shows which events a new checkpoint skips or repeats, asks, and moves it. A row gets the
+ * members "to", and "skipped" or "repeated". Main thread. */
+#include "move.h"
+#include "fields.h"
+#include "output.h"
+#include "print.h"
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum { PAGE = 1000, PAGE_LEAST = 2 }; /* events; a page repeats the last one of the page before */
+enum { POSITION_ROOM = 48, PATTERN_ROOM = 300, QUOTED_ROOM = 1024 };
+
+struct span { /* a subscription's events between two positions */
+    int64_t count;
+    evbus_event *first, *last; /* refs */
+};
+
+/* ---- the history ---- */
+
+static bool is_after(const char *position, const char *other)
+{
+    char *end, *other_end;
+    uint64_t ms = strtoull(position, &end, 10), other_ms = strtoull(other, &other_end, 10);
+    if (ms != other_ms || !*end || !*other_end)
+        return ms > other_ms;
+    return strtoull(end + 1, NULL, 10) > strtoull(other_end + 1, NULL, 10);
+}
+
+/* Lowers `*limit` if the events are too large for one result. NULL: the error is set. */
+static evbus_list *read_page(const struct search *search, const char *pattern, const char *since,
+                             const char *until, int *limit)
+{
+    for (;; *limit /= 2) {
+        char start[64];
+        snprintf(start, sizeof start, "source=redis order=position limit=%d", *limit);
+        char *query = search_query(
+            start, (const char *const[]){"type", pattern, "since", since, "until", until, NULL});
+        evbus_list *list = search_history(search, query, "reading the history");
+        free(query);
+        if (list || evbus_last_code() != EVBUS_ETOOBIG || *limit / 2 < PAGE_LEAST)
+            return list;
+    }
+}
+
+/* Reads the events after the position `since`, up to the position `until` or, if that is NULL, the
+ * end. False: the error is set. */
+static bool read_span(const struct search *search, const char *pattern, const char *since,
+                      const char *until, struct span *span)
+{
+    int limit = PAGE;
+    for (int64_t before = -1; before < span->count;) {
+        const char *end = span->first ? evbus_event_position(span->first) : until;
+        evbus_list *list = read_page(search, pattern, since, end, &limit);
+        if (!list)
+            return false;
+
+        before = span->count;
+        for (int i = span->first != NULL; i < evbus_list_count(list); i++) {
+            evbus_event *event = evbus_list_at(list, i);
+            if (!is_after(evbus_event_position(event), since))
+                break;
+            evbus_event_unref(span->first);
+            span->first = evbus_event_ref(event);
+            if (span->count++ == 0)
+                span->last = evbus_event_ref(event);
+        }
+        evbus_list_free(list);
+    }
+    return true;
+}
+
+/* An exact type in the same history as the pattern. Unlike the pattern, it needs no ACL rule of its
+ * own. */
+static void write_sample_type(const char *pattern, char type[PATTERN_ROOM])
+{
+    snprintf(type, PATTERN_ROOM, "%s", pattern + (strncmp(pattern, "glob:", 5) == 0 ? 5 : 0));
+    for (char *wildcard = type; (wildcard = strpbrk(wildcard, "*>?[]\\")) != NULL;)
+        *wildcard = '_';
+}
+
+/* Finds the position at which from=WHEN starts, which a resumable subscription reports first. A
+ * history query would go by timestamps, which can be much older. False: the error is set. */
+static bool resolve_when(const struct move *move, const char *pattern, char to[POSITION_ROOM])
+{
+    char type[PATTERN_ROOM];
+    write_sample_type(pattern, type);
+    char *options = search_query("resumable=yes expired=quiet",
+                                 (const char *const[]){"from", move->when, NULL});
+    evbus_queue *queue = options ? evbus_queue_open(move->search.bus, "discard=quiet") : NULL;
+    evbus_sub *sub = queue ? evbus_queue_subscribe(queue, type, options, 0) : NULL;
+    int rc = sub ? 1 : -1;
+    evbus_event *event;
+    while (rc == 1 && !*to) {
+        if ((rc = evbus_queue_next(queue, move->search.wait_ms, &event, NULL)) != 1)
+            break;
+        const char *from = evbus_event_field(event, "from");
+        if (from && strcmp(evbus_event_type(event), "evbus.position") == 0)
+            snprintf(to, POSITION_ROOM, "%s", from);
+        evbus_event_unref(event);
+    }
+
+    if (sub)
+        evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    free(options);
+    if (rc == 0)
+        evbus_set_error(EVBUS_ETIMEDOUT,
+                        "Redis has not reported a position: check it, or raise --timeout");
+    return rc == 1;
+}
+
+/* ---- the preview ---- */
+
+static void print_event(evbus_event *event)
+{
+    fputs("  ", stdout);
+    print_cut(stdout, "%T %t %i %d", event, 2 * print_width(), false);
+    putchar('\n');
+}
+
+static void print_span(const json_t *row, const struct span *span, bool repeats)
+{
+    print_text(stdout, field_text(row, "pattern", ""));
+    printf(": %s %" PRId64 " event%s after ", repeats ? "repeats" : "skips", span->count,
+           span->count == 1 ? "" : "s");
+    print_text(stdout, field_text(row, repeats ? "to" : "position", ""));
+    putchar('\n');
+    print_event(span->first);
+    if (span->count > 2)
+        puts("  ...");
+    if (span->count > 1)
+        print_event(span->last);
+}
+
+/* A checkpoint moves forward only to the last event that was counted. */
+static bool set_target(json_t *row, const struct span *span, const char *to, bool repeats)
+{
+    const char *target = repeats ? to : evbus_event_position(span->last);
+    if (json_object_set_new(row, "to", json_string(target)) == 0 &&
+        json_object_set_new(row, repeats ? "repeated" : "skipped", json_integer(span->count)) == 0)
+        return true;
+    evbus_set_error(EVBUS_ENOMEM, "out of memory");
+    return false;
+}
+
+/* Adds the target to the row and shows its effect, unless it has none. False: the error is set. */
+static bool plan(const struct move *move, json_t *row)
+{
+    const char *pattern = field_text(row, "pattern", ""), *at = field_text(row, "position", "");
+    char to[POSITION_ROOM] = "";
+    bool is_next = strcmp(move->when, "next") == 0;
+    if (!is_next && !resolve_when(move, pattern, to))
+        return false;
+
+    struct span span = {0};
+    bool repeats = !is_next && is_after(at, to);
+    bool good = repeats ? read_span(&move->search, pattern, to, at, &span)
+                        : read_span(&move->search, pattern, at, is_next ? NULL : to, &span);
+    if (good && span.count > 0) {
+        const struct span affected = is_next ? (struct span){1, span.first, span.first} : span;
+        good = set_target(row, &affected, to, repeats);
+        if (good && !move->search.cli->json)
+            print_span(row, &affected, repeats);
+    }
+    evbus_event_unref(span.first);
+    evbus_event_unref(span.last);
+    return good;
+}
+
+/* ---- choosing the checkpoints ---- */
+
+static void keep_rows(json_t *rows, const char *key, const char *value) /* NULL: any text */
+{
+    for (size_t i = json_array_size(rows); i > 0; i--) {
+        const char *text = field_text(json_array_get(rows, i - 1), key, NULL);
+        if (!text || (value && strcmp(text, value) != 0))
+            json_array_remove(rows, i - 1);
+    }
+}
+
+/* A durable subscription has one checkpoint for any pattern, and Redis records only the last one
+ * that was used. With sharding, a name can have several rows, each for one type. */
+static void override_pattern(const struct move *move, json_t *row)
+{
+    const char *stored = field_text(row, "pattern", move->pattern);
+    if (strcmp(stored, move->pattern) != 0)
+        cli_note(move->search.cli,
+                 "%s last subscribed to %s: the checkpoint moves for those events too, but only %s "
+                 "is shown",
+                 move->name, stored, move->pattern);
+    json_object_set_new(row, "pattern", json_string(move->pattern));
+}
+
+static int select_checkpoints(const struct move *move, json_t *rows)
+{
+    keep_rows(rows, "name", move->name);
+    keep_rows(rows, "position", NULL);
+    bool is_single_durable = move->command == &cli_durables && json_array_size(rows) == 1;
+    if (is_single_durable && move->pattern)
+        override_pattern(move, json_array_get(rows, 0));
+    keep_rows(rows, "pattern", move->pattern);
+    if (json_array_size(rows))
+        return CLI_OK;
+
+    if (is_single_durable)
+        return cli_usage("durables", "Redis has not recorded the pattern of %s: add the PATTERN",
+                         move->name);
+    cli_error("%s has no checkpoint%s%s: evbus %s lists them", move->name,
+              move->pattern ? " for " : "", move->pattern ? move->pattern : "",
+              move->command->name);
+    return CLI_ERROR;
+}
+
+/* Removes the rows that would not change. Returns the exit status. */
+static int preview(const struct move *move, json_t *rows)
+{
+    const struct cli *cli = move->search.cli;
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        if (!plan(move, json_array_get(rows, i)))
+            return cli_fail();
+    keep_rows(rows, "to", NULL);
+    if (cli->json && !print_json_take(stdout, json_incref(rows)))
+        return CLI_ERROR;
+    output_flush();
+
+    bool is_next = strcmp(move->when, "next") == 0;
+    if (evbus_stat(move->search.bus, "decode_errors") > 0) {
+        cli_error("some events are too large or malformed, and are not counted: give the tool the "
+                  "service's event.max.bytes%s",
+                  is_next ? ", or a position instead of next" : "");
+        if (is_next) /* it would also pass the next readable event */
+            return CLI_ERROR;
+    }
+    if (is_next && !move->pattern && json_array_size(rows) > 1)
+        return cli_usage(move->command->name,
+                         "several patterns have a next event: add the PATTERN");
+    if (!json_array_size(rows))
+        cli_note(cli, "no event would be skipped or repeated, so the checkpoint stays");
+    return CLI_OK;
+}
+
+/* ---- moving ---- */
+
+/* The text as one word for a shell. */
+static const char *quote(const char *text, char out[QUOTED_ROOM])
+{
+    static const char plain[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:/";
+    if (!text[strspn(text, plain)])
+        return text;
+    char *end = stpcpy(out, "'");
+    for (; *text && end < out + QUOTED_ROOM - sizeof "'\\'''"; text++)
+        end = stpcpy(end, *text == '\'' ? "'\\''" : (char[]){*text, '\0'});
+    stpcpy(end, "'");
+    return out;
+}
+
+static int apply(const struct move *move, const json_t *row)
+{
+    const char *pattern = field_text(row, "pattern", ""), *at = field_text(row, "position", "");
+    char quoted[2][QUOTED_ROOM];
+    if (evbus_durable_move(move->search.bus, field_text(row, "kind", ""), move->name, pattern, at,
+                           field_text(row, "to", ""), move->holder_ms) < 0)
+        return cli_fail();
+    cli_note(move->search.cli, "moved; to undo: evbus %s move %s%s %s %s", move->command->name,
+             *move->name == '-' || *pattern == '-' ? "-- " : "", quote(move->name, quoted[0]), at,
+             quote(pattern, quoted[1]));
+    return CLI_OK;
+}
+
+int move_checkpoints(const struct move *move, json_t *rows)
+{
+    const char *command = move->command->name;
+    int status = select_checkpoints(move, rows);
+    if (status == CLI_OK)
+        status = preview(move, rows);
+    if (status == CLI_OK && json_array_size(rows) && !move->yes)
+        status = cli_confirm(command, "%s move changes the checkpoint of %s", command, move->name);
+    for (size_t i = 0; status == CLI_OK && i < json_array_size(rows); i++)
+        status = apply(move, json_array_get(rows, i));
+    return status;
+}
