@@ -124,6 +124,7 @@ static struct evb_lane_item *item_new(struct evb_lanes *lanes)
         lanes->slabs = slab;
         lanes->slab_count++;
         for (int i = 0; i < SLAB_ITEMS; i++) {
+            slab->items[i].number = UINT64_MAX;
             slab->items[i].behind = lanes->spare;
             lanes->spare = &slab->items[i];
         }
@@ -394,6 +395,23 @@ struct evb_lane_item *evb_lanes_take(struct evb_lanes *lanes)
 bool evb_lanes_has_ready(const struct evb_lanes *lanes)
 {
     return lanes->alone ? lanes->alone_waits : !evb_list_empty(&lanes->ready);
+}
+
+/* No list has the items in flight, so they are counted: all items, less the spare ones. */
+bool evb_lanes_has_earlier(const struct evb_lanes *lanes, uint64_t arrivals)
+{
+    if (!evb_list_empty(&lanes->ages) &&
+        evb_container(lanes->ages.next, struct evb_lane_item, age)->number < arrivals)
+        return true;
+
+    size_t count = 0;
+    for (const struct evb_lane_slab *slab = lanes->slabs; slab; slab = slab->next)
+        for (const struct evb_lane_item *item = slab->items; item < slab->items + SLAB_ITEMS;
+             item++)
+            count += item != lanes->alone && item->number < arrivals;
+    for (const struct evb_lane_item *item = lanes->spare; item; item = item->behind)
+        count -= item->number < arrivals;
+    return count > 0;
 }
 
 bool evb_lanes_put_back(struct evb_lanes *lanes, struct evb_lane_item *item)

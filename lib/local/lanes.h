@@ -80,6 +80,8 @@ bool evb_lanes_push_alone(struct evb_lanes *lanes, evbus_event *event);
  * event's reference is the caller's. NULL: none. */
 struct evb_lane_item *evb_lanes_take(struct evb_lanes *lanes);
 bool evb_lanes_has_ready(const struct evb_lanes *lanes); /* evb_lanes_take() would return one */
+/* Whether one of the first `arrivals` events still waits or is in flight. */
+bool evb_lanes_has_earlier(const struct evb_lanes *lanes, uint64_t arrivals);
 /* Instead of evb_lanes_done(): the item waits again, ahead of those that arrived later, even beyond
  * the bounds. Takes its event's reference. False: its key was released, and nothing happened. */
 bool evb_lanes_put_back(struct evb_lanes *lanes, struct evb_lane_item *item);

@@ -119,6 +119,10 @@ bool evb_queue_is_busy(evbus_queue *queue, int64_t now_ms);
 /* The load of one of its subscriptions. The backlog is the queue's, if the subscription has an
  * event near its head. */
 struct evb_load evb_queue_load(evbus_queue *queue, const evbus_sub *sub);
+/* The highest position among the subscription's waiting events; 0-0: none has one. */
+struct evb_position evb_queue_newest_position(evbus_queue *queue, const evbus_sub *sub);
+/* Whether the subscription's next event with a position is at or before `at`, or one is parked. */
+bool evb_queue_has_until(evbus_queue *queue, const evbus_sub *sub, struct evb_position at);
 /* If the next pull would acknowledge an event, makes the descriptor readable once. */
 void evb_queue_wake(evbus_queue *queue);
 /* Makes the descriptor readable once, to find out whether a consumer still pulls. */

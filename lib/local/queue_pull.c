@@ -131,6 +131,41 @@ struct evb_load evb_queue_load(evbus_queue *queue, const evbus_sub *sub)
     return load;
 }
 
+struct evb_position evb_queue_newest_position(evbus_queue *queue, const evbus_sub *sub)
+{
+    struct evb_position newest = {0, 0};
+    pthread_mutex_lock(&queue->lock);
+    for (const struct evb_chunk *chunk = queue->fifo.oldest; chunk; chunk = chunk->next)
+        for (uint32_t i = chunk->first; i < chunk->end; i++) {
+            const struct evb_fifo_item *item = &chunk->items[i];
+            if (item->sub == sub && evb_position_compare(item->event->position, newest) > 0)
+                newest = item->event->position;
+        }
+    pthread_mutex_unlock(&queue->lock);
+    return newest;
+}
+
+static const evbus_event *first_positioned(const evbus_queue *queue, const evbus_sub *sub)
+{
+    for (const struct evb_chunk *chunk = queue->fifo.oldest; chunk; chunk = chunk->next)
+        for (uint32_t i = chunk->first; i < chunk->end; i++) {
+            const struct evb_fifo_item *item = &chunk->items[i];
+            if (item->sub == sub && !evb_position_is_none(item->event->position))
+                return item->event;
+        }
+    return NULL;
+}
+
+bool evb_queue_has_until(evbus_queue *queue, const evbus_sub *sub, struct evb_position at)
+{
+    pthread_mutex_lock(&queue->lock);
+    const evbus_event *next = first_positioned(queue, sub);
+    bool any = (next && evb_position_compare(next->position, at) <= 0) ||
+               (sub->extra->flow && atomic_load(&sub->extra->flow->has_parked));
+    pthread_mutex_unlock(&queue->lock);
+    return any;
+}
+
 /* ---- pulling ---- */
 
 /* With limit=, the subscription ends when these inputs are completed. Lock held. */

@@ -121,6 +121,8 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     void (*handled)(evbus_sub *sub, uint64_t key, struct evb_input *input);
     /* The statistic "lag_ms". Any thread. NULL: it never reads the history. */
     int64_t (*lag_ms)(const evbus_sub *sub);
+    /* The statistic "caught_up". Any thread. NULL: it does not start in the history. */
+    bool (*is_caught_up)(evbus_sub *sub);
     /* Takes the gaps that it finds in the history, instead of evbus.gap. Loop only; may be NULL. */
     void (*missed)(const evbus_sub *sub, const struct evb_gap *gap);
     /* With from= or full=lag: how many of the bus's own events it is known to lack; -1: it is not
@@ -299,8 +301,8 @@ int64_t evb_sub_handled(const evbus_sub *sub);
 int64_t evb_sub_successes(const evbus_sub *sub); /* evb_sub_handled() and the handled polls */
 void evb_sub_count_failure(evbus_sub *sub);      /* in its own statistics only */
 int evb_sub_consecutive_failures(const evbus_sub *sub); /* since its last success; at most 255 */
-/* It has deliver=workers, and evb_workers_are_hung(). False with stall=, whose time applies instead.
- * Any thread. */
+/* It has deliver=workers, and evb_workers_are_hung(). False with stall=, whose time applies
+ * instead. Any thread. */
 bool evb_sub_has_hung_workers(const evbus_sub *sub);
 void evb_sub_count_shared(evbus_sub *sub, struct evb_thread *thread);
 /* One delivered. In place: link-time optimization would make a call of it. */

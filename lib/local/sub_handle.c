@@ -35,6 +35,14 @@ static int64_t peak_of(const evbus_sub *sub)
     return sub->backlog ? sub->backlog->fifo.peak : 0;
 }
 
+/* A group's backlog is in Redis, so its members cannot tell. */
+static bool is_caught_up(const evbus_sub *sub)
+{
+    if (sub->extra->is_caught_up)
+        return sub->extra->is_caught_up((evbus_sub *)sub);
+    return sub->source != EVB_SOURCE_GROUP;
+}
+
 int64_t evbus_sub_stat(const evbus_sub *sub, const char *name)
 {
     if (!sub || !name) {
@@ -53,6 +61,8 @@ int64_t evbus_sub_stat(const evbus_sub *sub, const char *name)
         return atomic_load(&sub->extra->polled);
     if (!strcmp(name, "lag_ms"))
         return sub->extra->lag_ms ? sub->extra->lag_ms(sub) : 0;
+    if (!strcmp(name, "caught_up"))
+        return is_caught_up(sub);
     if (!strcmp(name, "leading"))
         return atomic_load(&sub->extra->leading);
     pthread_mutex_t *lock = (pthread_mutex_t *)&sub->lock;

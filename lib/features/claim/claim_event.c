@@ -76,6 +76,8 @@ static void count(const struct evb_claim *claim, int n)
     }
     if (claim->state == EVB_CLAIM_SETTLING)
         claims->settling_count += n;
+    if (claim->number <= claims->mark)
+        claims->marked_count += n;
 }
 
 static void enter(struct evb_claim *claim, enum evb_claim_state state, struct evb_node *before)
@@ -523,6 +525,24 @@ bool evb_claim_is_empty(struct evb_claim_sub *claims)
 {
     return !evb_claim_holds_back(claims) && evb_list_empty(&claims->in_hand) &&
            claims->settling_count == 0;
+}
+
+/* An ASKED claim is both held back and in flight. */
+void evb_claim_mark(struct evb_claim_sub *claims)
+{
+    lock(claims);
+    claims->mark = atomic_load(&evb_claims_of(claims->sub->keeper)->numbers);
+    claims->marked_count = claims->sub->extra->held_events + claims->hand_count -
+                           claims->asked_count + claims->awaiting_count + claims->settling_count;
+    unlock(claims);
+}
+
+bool evb_claim_has_marked(struct evb_claim_sub *claims)
+{
+    lock(claims);
+    bool any = claims->marked_count > 0;
+    unlock(claims);
+    return any;
 }
 
 void evb_claim_finish(struct evb_claim *claim, bool passed)

@@ -97,6 +97,8 @@ struct evb_claim_sub {
     int hand_count, asked_count; /* the first includes the second, but no AWAITING claims */
     int64_t awaiting_count, awaiting_bytes;
     int64_t settling_count;
+    uint64_t mark;                /* the last claim number at evb_claim_mark() */
+    int64_t marked_count;         /* claims up to that number */
     char refusal[EVB_FAULT_TEXT]; /* Redis's error for the last claim, or ""; the loop writes it */
 };
 
@@ -108,7 +110,9 @@ static inline struct evb_claim_sub *evb_claim_sub_of(const evbus_sub *sub) /* NU
 /* Any thread. */
 bool evb_claim_hold(evbus_sub *sub, evbus_event *event, unsigned how); /* for sub->hold */
 extern const struct evb_stage evb_claim_stage;                         /* around the handler */
-void evb_claim_post(struct evb_claim_sub *claims); /* posts `job`, unless it is posted */
+void evb_claim_post(struct evb_claim_sub *claims);       /* posts `job`, unless it is posted */
+void evb_claim_mark(struct evb_claim_sub *claims);       /* marks the events that it has now */
+bool evb_claim_has_marked(struct evb_claim_sub *claims); /* one of them is not finished */
 
 /* Loop only. */
 /* The subscription, which need not have claim=, starts at a checkpoint, a position or from=all.

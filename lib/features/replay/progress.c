@@ -237,6 +237,7 @@ void evb_progress_start(struct evb_progress *progress, const struct evb_checkpoi
     pthread_mutex_lock(&progress->lock);
     rewind_to(progress, (struct evb_position){0, 0});
     progress->frontier = from->at;
+    progress->has_end = false;
     EVB_LIST_EACH(&progress->unplaced, node) { /* handled by another process, or lost */
         struct pending *event = pending_of(node);
         if (event->stage == RECALLED && event->at.ms + EVB_SEEN_IDLE_MS < from->at.ms)
@@ -399,11 +400,23 @@ void evb_progress_skip_live(struct evb_progress *progress, const evbus_event *ev
     pthread_mutex_unlock(&progress->lock);
 }
 
+/* A later end does not replace the first one, unless a rollback has shortened the history. */
+static void note_end(struct evb_progress *progress)
+{
+    pthread_mutex_lock(&progress->lock);
+    if (!progress->has_end || evb_position_compare(progress->frontier, progress->end) < 0)
+        progress->end = progress->frontier;
+    progress->has_end = true;
+    pthread_mutex_unlock(&progress->lock);
+}
+
 void evb_progress_join(struct evb_progress *progress, struct evb_position end)
 {
     struct evb_position at = newest(&progress->cursor); /* perhaps that of a live event */
     if (progress->cursor.known)
         evb_progress_skip(progress, at.ms <= progress->horizon_ms ? at : progress->cursor.at);
+    if (progress->checkpoints)
+        note_end(progress);
     progress->joined = end;
     progress->own.count = 0;
     progress->state = EVB_PROGRESS_JOINED;
@@ -704,6 +717,31 @@ void evb_progress_advance(struct evb_progress *progress, struct evb_position at)
     if (evb_position_compare(at, *checkpoint) > 0)
         *checkpoint = at;
     pthread_mutex_unlock(&progress->lock);
+}
+
+/* A recalled event may never return, because another process can handle it. Lock held. */
+static bool has_pending_until(struct evb_progress *progress, struct evb_position at)
+{
+    struct evb_node *placed = &progress->placed;
+    if (!evb_list_empty(placed) && evb_position_compare(pending_of(placed->next)->at, at) <= 0)
+        return true;
+    EVB_LIST_EACH(&progress->unplaced, node) {
+        const struct pending *event = pending_of(node);
+        if (event->stage != RECALLED && evb_position_compare(event->at, at) <= 0)
+            return true;
+    }
+    return false;
+}
+
+bool evb_progress_has_passed_end(struct evb_progress *progress, bool completed,
+                                 struct evb_position *end)
+{
+    pthread_mutex_lock(&progress->lock);
+    *end = progress->end;
+    bool has_passed = progress->has_end && evb_position_compare(progress->frontier, *end) >= 0 &&
+                      !(completed && has_pending_until(progress, *end));
+    pthread_mutex_unlock(&progress->lock);
+    return has_passed;
 }
 
 size_t evb_progress_count_pending(struct evb_progress *progress)

@@ -96,6 +96,8 @@ struct evb_progress {
     struct evb_position admitted; /* of the newest event that evb_progress_admit() has accepted */
     struct evb_position oldest;   /* the history has trimmed the events before this position */
     struct evb_position left;     /* of the first event that evb_progress_leave() has; 0-0: none */
+    struct evb_position end;      /* the frontier when the history was first read to its end */
+    bool has_end;                 /* `end` is set; evb_progress_start() clears it */
     uint64_t placements;          /* how often an event has entered `placed` */
     bool is_too_far;              /* an event was refused because of `lead_most` */
     size_t placed_count;          /* the length of `placed` */
@@ -210,6 +212,10 @@ bool evb_progress_has_checkpoint(const struct evb_progress *progress);
 bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position *at);
 /* No event between the checkpoint and `at` is for the subscription. */
 void evb_progress_advance(struct evb_progress *progress, struct evb_position at);
+/* Whether the history has been read to its end, and the events up to *end have been delivered. With
+ * `completed`, none of them may be pending either. Any thread. */
+bool evb_progress_has_passed_end(struct evb_progress *progress, bool completed,
+                                 struct evb_position *end);
 /* The number of pending events that have a position. Any thread. */
 size_t evb_progress_count_pending(struct evb_progress *progress);
 /* The time that they need, at the rate at which their number has fallen since the first call.

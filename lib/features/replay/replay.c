@@ -12,6 +12,7 @@
 #include "bus/receive.h"
 #include "features/claim/claim_event.h"
 #include "features/dropped/drop_gap.h"
+#include "features/replay/caught_up.h"
 #include "features/replay/replay_final.h"
 #include "features/replay/replay_lag.h"
 #include "features/replay/replay_recovery.h"
@@ -297,6 +298,7 @@ static void on_live(void *user)
     fit_backlog(replay, needed < replay->sub->max_events ? needed : replay->sub->max_events);
     update_horizon(replay);
     evb_progress_join(&replay->progress, replay->reader.at);
+    evb_caught_up_note_end(replay);
     replay->proofs = evb_replay_recovery(replay)->proofs;
     replay->progress.barrier_ms = evb_replay_facts(replay)->server_ms;
     replay->polls = replay->polls || evb_replay_is_starved(replay);
@@ -681,6 +683,7 @@ static int prepare(evbus_sub *sub, struct evb_partition *part, const struct evb_
     }
     sub->extra->part[EVB_PART_replay] = all;
     sub->extra->lag_ms = evb_replay_unhandled_age_ms;
+    sub->extra->is_caught_up = all->planned ? evb_caught_up_check : NULL;
     sub->take = take;
     EVB_REPLAY_EACH(sub, replay)
         if (from->kind == EVB_MOMENT_LAST &&

@@ -13,6 +13,17 @@
 struct evb_final_read;
 struct evb_replay_holder;
 
+struct evb_caught_up {                 /* see caught_up.h */
+    atomic_bool is_marked, is_reached; /* any thread; neither is ever cleared */
+
+    /* Fixed once `is_marked` is set. With a checkpoint, progress.h has the mark instead. */
+    union {
+        int64_t finished;           /* on the loop: the count of calls after the marked events */
+        uint64_t arrivals;          /* with lanes: their count of arrivals */
+        struct evb_position newest; /* in a queue: of the marked events */
+    };
+};
+
 struct evb_replay {
     struct evb_job job;         /* starts the replay on the loop */
     struct evb_node node;       /* in the bus's list, which holds a reference to `sub` */
@@ -33,6 +44,7 @@ struct evb_replay {
     bool polls;         /* the channel is refused at maxmemory, so the history is polled */
     bool blind;         /* no history to resume from: live events are delivered untracked */
     bool has_sought;    /* it has begun to read the history at least once */
+    bool has_read_all;  /* without a checkpoint: it has reached the end of the history once */
     bool evicted;       /* Redis has evicted the checkpoint, */
     int64_t evicted_ms; /* which had reached at least this server time */
     struct evb_progress progress;
@@ -51,6 +63,7 @@ struct evb_replay {
     int64_t doubted_ms;          /* monotonic: when its event arrived; 0: there is none */
     struct evb_shared_position read;   /* of the last entry read; 0-0: none */
     struct evb_shared_position unread; /* where reading continues; 0-0: not reading */
+    struct evb_caught_up caught_up;    /* first replay only */
 };
 
 /* The subscription's array of replays, one for each partition of its types. NULL: the subscription
