@@ -235,9 +235,9 @@ X(CLAIM_AWAY, "claim.away", CHOICE, "run|skip|wait", 0, 0, "run", false, "",
 X(POLL_INTERVAL, "poll.interval", DURATION, NULL, 10, 86400000, "2s", false, "POLL_INTERVAL",
   "how often subscriptions with poll=yes are polled")
 X(RECOVERY_MAX_EVENTS, "recovery.max.events", INT, NULL, 1, 1000000000, "1000000", false, "",
-  "maximum number of events recovered after an outage")
+  "number of recovered events after which the bus continues live")
 X(RECOVERY_MAX_TIME, "recovery.max.time", DURATION, NULL, 1, 86400000, "60s", false, "",
-  "maximum duration of a recovery")
+  "time after which a recovering bus continues live")
 
 X(QUEUE_SIZE, "queue.size", INT, NULL, 1, 100000000, "1000", false, "",
   "maximum number of queued events. Unset, it is 100000, but groups, durable subscriptions and "
