@@ -211,6 +211,24 @@ START_TEST(one_fault)
 }
 END_TEST
 
+START_TEST(a_refused_pattern_affects_only_subscriptions)
+{
+    struct server *server = server_start(
+        "user app on >x ~* resetchannels &evbus:events:order.paid &evbus:inbox:* +@all");
+    struct program *program = RUN(4, "-s", server->socket, "--user", "app", "-a", "x", "order.*");
+    expect_line(program, "permissions", "FAILED", "subscriptions receive nothing",
+                "&evbus:events:order.*");
+    ck_assert_ptr_null(strstr(program->out, "do not reach"));
+    program_free(program);
+
+    program = RUN(4, "-s", server->socket, "--user", "app", "-a", "x", "order.shipped");
+    expect_line(program, "permissions", "FAILED", "events do not reach other processes, and sub",
+                "&evbus:events:order.shipped");
+    program_free(program);
+    server_free(server);
+}
+END_TEST
+
 static const struct {
     const char *default_user, *own_user, *state, *fault, *remedy;
 } loaders[] = {
@@ -912,6 +930,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("doctor");
     suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, one_fault, 0, sizeof faults / sizeof faults[0]);
+    tcase_add_test(tests, a_refused_pattern_affects_only_subscriptions);
     tcase_add_test(tests, fsync_is_compared_with_the_failover_window);
     tcase_add_test(tests, nothing_wrong);
     tcase_add_test(tests, no_server);

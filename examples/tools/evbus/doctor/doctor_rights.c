@@ -104,7 +104,7 @@ static const struct {
     const char *lost;
 } parts[PARTS] = {
     [EVENTS] = {DOCTOR_REFUSED, "events do not reach other processes"},
-    [CHANNELS] = {DOCTOR_REFUSED, "events do not reach other processes"},
+    [CHANNELS] = {DOCTOR_REFUSED, "subscriptions receive nothing"},
     [INBOXES] = {DOCTOR_WARNING, "requests, replies and consumer groups do not work"},
     [COMFORT] = {DOCTOR_WARNING, "the bus works, but detects fewer faults"},
     [HISTORY] = {DOCTOR_REFUSED, "there is no history, so events are missed during an outage"},
@@ -130,6 +130,7 @@ struct trial {
     char spared[ROOM];         /* and those among them that are no loss */
     char barred[ROOM];         /* commands that scripts may not call */
     char unchecked[ROOM];      /* commands whose reply was neither a permission nor a refusal */
+    bool type_refused;         /* the channel of an exact type, which publishing needs too */
     int checked;
 };
 
@@ -215,6 +216,7 @@ static void take_refusal(struct trial *trial, const struct right *right, const c
         part = strstr(right->command, " I") ? INBOXES : CHANNELS;
     else if (!command && strstr(about, "key"))
         part = part == CLAIMS && has_claim_keys(trial) ? CLAIM_KEYS : KEYS;
+    trial->type_refused |= part == CHANNELS && strcmp(right->rule, "+psubscribe") != 0;
     add_word(trial->missing[part], part == right->part ? right->rule : trial->rule[part]);
 }
 
@@ -430,19 +432,21 @@ static void add_names(const struct trial *trial, enum part part, char out[ROOM])
 static void say_missing(struct trial *trial, enum part part)
 {
     const char *rules = trial->missing[part], *user = trial->doctor->user;
+    const char *lost = parts[part].lost;
+    if (part == CHANNELS && trial->type_refused)
+        lost = "events do not reach other processes, and subscriptions receive nothing";
     char names[ROOM] = "";
     add_names(trial, part, names);
     if (rules[0] && names[0])
         doctor_say(trial->doctor, "rights", parts[part].state,
                    "%s: the user %s lacks permissions\nAs an administrator, run in redis-cli: ACL "
                    "SETUSER %s %s; and, unless it may use all %s: ACL SETUSER %s %s",
-                   parts[part].lost, user, user, rules, part == HISTORY ? "keys" : "channels", user,
-                   names);
+                   lost, user, user, rules, part == HISTORY ? "keys" : "channels", user, names);
     else if (rules[0])
         doctor_say(trial->doctor, "rights", parts[part].state,
                    "%s: the user %s lacks permissions\nAs an administrator, run in redis-cli: ACL "
                    "SETUSER %s %s",
-                   parts[part].lost, user, user, rules);
+                   lost, user, user, rules);
 }
 
 static void say_unknown(struct trial *trial)
