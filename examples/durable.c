@@ -1,6 +1,7 @@
 /*
- * durable.c - a projection that resumes after a restart: keeps the type of each order's latest
- * event in the file FOLDER/ID, until SIGTERM. It can start before Redis. Set EVBUS_REDIS_URL.
+ * durable.c - a projection that resumes after a restart: keeps the type of each order's last
+ * received event in the file FOLDER/ID, until SIGTERM. It can start before Redis. Set
+ * EVBUS_REDIS_URL. With an ACL, grant &evbus:events:order.*, or it receives nothing.
  *
  *   mkdir orders; ./durable orders &
  *   evbus pub order.paid '{"id":7}'
@@ -29,7 +30,9 @@ static int store(int folder, const char *id, const char *status)
     return fsync(folder);
 }
 
-/* Gets the events in order. It must be idempotent, because a crash repeats the latest ones. */
+/* Gets the events in the order in which they reached Redis. Different publishers have no common
+ * order, least of all after an outage: with several, put a version number in the data, and store
+ * only higher ones. It must be idempotent, because a crash repeats the latest events. */
 static int project(evbus_sub *sub, evbus_event *event, void *folder)
 {
     (void)sub;

@@ -37,7 +37,8 @@ static int report_mode(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
-/* The bus could not recover some events. Reload your state from its source here. */
+/* The bus could not recover some events. This handler must not block either, so notify a thread of
+ * your own, which reloads your state from its source. */
 static int report_gap(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub, (void)user;

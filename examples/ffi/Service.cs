@@ -50,14 +50,16 @@ sealed class Service
 
     Service()
     {
-        bus = Check(evbus_open_env(null, null));
+        bus = Check(evbus_open_env(null, "correlation.inherit=yes"));
         queue = Check(evbus_queue_open(bus, null));
         Check(evbus_queue_log(queue, -1, LogTag)); // -1: the level in the setting log.level
         Check(evbus_queue_expect_consumer(queue, 1)); // closing also waits through a GC pause
 
         Subscribe("price.get", "", QuotePrice);
         Subscribe("invoice.sent", "", PrintInvoice);
-        Subscribe("order.paid", "group=invoices retries=3 concurrency=8 key=none", SendInvoice);
+        // With from=1h, a new group also gets the last hour's jobs. Leave it out without a history,
+        // or if those jobs are done, as after a group is renamed or deleted.
+        Subscribe("order.paid", "group=invoices from=1h concurrency=8 key=none", SendInvoice);
     }
 
     // Several jobs run at once. A redelivered job runs again and repeats its follow-up.

@@ -41,7 +41,7 @@ public final class Service {
     // Platform threads, because evbus_request() would block the carrier of a virtual thread.
     // The subscriptions' concurrency limits their number.
     private final ExecutorService pool = Executors.newCachedThreadPool();
-    private final MemorySegment bus = C.OPEN_ENV.pointer(null, null);
+    private final MemorySegment bus = C.OPEN_ENV.pointer(null, "correlation.inherit=yes");
     private final MemorySegment queue = C.QUEUE_OPEN.pointer(bus, null);
 
     public static void main(String[] args) {
@@ -58,8 +58,9 @@ public final class Service {
 
         subscribe("price.get", "", this::quotePrice);
         subscribe("invoice.sent", "", Service::printInvoice);
-        subscribe("order.paid", "group=invoices retries=3 concurrency=8 key=none",
-                this::sendInvoice);
+        // With from=1h, a new group also gets the last hour's jobs. Leave it out without a history,
+        // or if those jobs are done, as after a group is renamed or deleted.
+        subscribe("order.paid", "group=invoices from=1h concurrency=8 key=none", this::sendInvoice);
     }
 
     // Runs on several threads at once. A redelivered job runs again and repeats its follow-up.

@@ -68,6 +68,33 @@ shows() { "${@:2}" | grep -e "$1"; } # shows PATTERN COMMAND...
 
 counts() { [ "$("${@:3}" | grep -ce "$2")" = "$1" ]; } # counts NUMBER PATTERN COMMAND...
 
+# ---- publisher.c ----
+
+publish() { printf '%b' "$1" | "$work/publisher" "${2-$work/outbox}" >"$work/publisher.out" 2>&1; } # INPUT [FOLDER]
+
+refuses() { ! publish "${@:2}" && prints publisher "$1"; } # refuses PATTERN INPUT [FOLDER]
+
+check_publisher_in_outage() {
+    check 'publisher needs its folder' refuses outbox.file '1\n' "$work/missing"
+    check 'publisher refuses invalid and unfinished lines' refuses 'line refused' '\n1 2\n-1\n1234567890123456789\n1'
+    check 'and accepts none of them' never_printed publisher accepted
+    EVBUS_OUTBOX_EVENTS=2 check 'publisher reports a full outbox' refuses 'order 103 refused' '101\n102\n103\n'
+    check 'after it has accepted what fits' counts 2 accepted cat "$work/publisher.out"
+
+    mkfifo "$work/input"
+    "$work/publisher" "$work/outbox" <>"$work/input" >"$work/publisher.out" 2>&1 &
+    pids[publisher]=$!
+    echo 104 >"$work/input"
+    check 'publisher accepts an order without Redis' prints publisher '^order 104 accepted'
+    stop publisher
+}
+
+check_publisher() {
+    check 'publisher ends with its input' publish '105\n'
+    check 'it has sent the accepted orders of earlier copies' counts 4 order.paid evbus history --type order.paid
+    check 'an order has its correlation id' shows order.paid evbus history --trace checkout-101
+}
+
 # ---- service.c ----
 
 last_mode_is() { [ "$(grep ^mode: "$work/service.out" | tail -n 1)" = "mode: $1" ]; }
@@ -178,21 +205,29 @@ check_leader_changes() {
 # Two copies publish the same type for each order, and a third one handles that.
 check_workers() {
     local name
+    evbus pub sale.made '{"id":1}'
     for name in billing shipping mailer; do
         start $name $name
         check "$name joins its group" until_true shows "\"$name\"" evbus groups --json
     done
-    seq -f '{"id":%g}' 3 | evbus pub -l sale.made
-    check 'the follow-ups of both copies arrive' until_true counts 6 mail.sent evbus history --type mail.sent
+    seq -f '{"id":%g}' 2 3 | evbus pub -l sale.made
+    check 'the follow-ups of both copies arrive, also for an earlier job' until_true counts 6 mail.sent evbus history --type mail.sent
     for name in billing shipping mailer; do
         stop $name
     done
+    evbus pub sale.made '{"id":4}'
+    start billing billing
+    check 'a restarted worker continues' prints billing 'order 4$'
+    stop billing
+    check 'and repeats no job, despite from=' never_printed billing 'order [123]$'
 }
 
 check 'make install' make -s B="$B" install PREFIX="$prefix"
 check 'the certificates are created' make_certificates
-for name in service durable leader; do
+for name in publisher service durable leader; do
     check "$name compiles" compile $name $name
+done
+for name in publisher service durable; do
     check "$name has fewer than 90 lines" test "$(wc -l <"$installed/$name.c")" -lt 90
 done
 check 'a leader without polls compiles' compile unpolled leader 's/ poll=2s when=always//'
@@ -202,7 +237,8 @@ done
 check 'mailer compiles' compile mailer worker 's/invoices/mailer/; s/order\.paid/mail.wanted/; s/invoice\.sent/mail.sent/'
 [ "$failed" = 0 ] || { summary; exit; }
 
-mkdir "$work/orders" "$work/tasks"
+mkdir "$work/outbox" "$work/orders" "$work/tasks"
+check_publisher_in_outage
 start service service
 start durable durable "$work/orders"
 start leader1 leader "$work/tasks"
@@ -218,6 +254,7 @@ for name in early_{service,durable,leader}; do
 done
 
 start_redis
+check_publisher
 check_service
 check_leader_in_outage
 check_durable

@@ -262,7 +262,8 @@ start_early task_scheduler "$B/task_scheduler" coordinator "$work/tasks"
 start_early async_worker "$B/async_worker"
 start_early work_queue "$B/work_queue" work
 start_early ask env ASK_TIMEOUT_MS=40000 "$B/ask" serve
-mkdir "$work/projection" "$work/pending"
+mkdir "$work/projection" "$work/pending" "$work/outbox"
+start_early publisher "$B/publisher" "$work/outbox"
 start_early service "$B/service"
 start_early durable "$B/durable" "$work/projection"
 start_early leader "$B/leader" "$work/pending"

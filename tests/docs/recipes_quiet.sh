@@ -38,6 +38,7 @@ start_quiet cache_invalidation
 start_quiet durable "$work/projection"
 start_quiet failover 100000
 start_quiet leader "$work/pending"
+start_quiet publisher "$work/outbox"
 start_quiet queue_poll
 start_quiet reminders
 start_quiet service

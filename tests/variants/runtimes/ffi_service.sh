@@ -70,6 +70,8 @@ has_invoices() { # has_invoices COUNT: in Redis, for each order up to COUNT, wit
         sort -nu | diff - <(seq "$1")
 }
 
+traces_follow_up() { evbus history --trace checkout-7 --limit 1000 >trace 2>&1 && ! grep 'records its cause' trace; }
+
 has_no_jobs() { evbus groups --json >groups.json && ! grep -E '"(waiting|in_hand)":[1-9]' groups.json; }
 
 has_one_dead_letter() { evbus dead list --json >letters && [ "$(wc -l <letters)" = 1 ] && grep 'has no id' letters; }
@@ -87,12 +89,16 @@ check 'it reports a bad setting' reports_bad_setting
 "${service[@]}" >output 2>log &
 pid=$!
 check 'it starts without Redis, and logs that' until_true grep -i 'redis.*No such file' log
+kill -STOP "$pid"
 start_redis
-check 'it joins its group' until_true shows invoices evbus groups --json
+check 'Redis starts' until_true evbus health
 check '100 orders are published' publish_orders 1 100
+kill -CONT "$pid"
+check 'it joins its group afterwards' until_true shows invoices evbus groups --json
 check 'it handles them' until_true has_invoices 100
 check 'its requests get replies' has_lines '^order [0-9]* costs {"eur":3}$' 100
 check 'its subscription gets the follow-ups' until_true has_lines '^invoice [0-9]* sent, .* checkout-7$' 100
+check 'a follow-up records its cause' traces_follow_up
 
 touch hold
 check '100 more orders are published' publish_orders 101 200
