@@ -15,7 +15,8 @@ DOCDIR ?= $(PREFIX)/share/doc/libevbus
 HEADERS := include/evbus.h include/evbus_test.h include/evbus_jansson.h include/evbus_libevent.h $(B)/evbus-ffi.h include/evbus.hpp
 CMAKE_FILES := evbus-config.cmake evbus-config-version.cmake
 # Installed side by side in DOCDIR/examples, and in its folder ffi.
-INSTALLED_EXAMPLES := $(wildcard examples/*.c) examples/deploy/production.conf examples/notifications/public/follow.js
+INSTALLED_EXAMPLES := $(wildcard examples/*.c) $(addprefix examples/deploy/,production.conf redis.conf users.acl) \
+	examples/notifications/public/follow.js
 FFI_EXAMPLES := examples/ffi/Service.cs examples/ffi/Service.java
 # Pages may be built, too; make's own wildcard would not see those of this run.
 MAN = $(eval MAN := $(shell ls man/*.[1-9] $(B)/man/*.[1-9] 2>/dev/null))$(MAN)

@@ -30,6 +30,7 @@ services:
     secrets: [redis-password]
     environment: # as in production.conf
       EVBUS_BUS_NAME: worker # the label "bus" of all metrics
+      EVBUS_BUS_MODE: hybrid
       EVBUS_REDIS_HOST: redis
       EVBUS_REDIS_USERNAME: app
       EVBUS_REDIS_PASSWORD_FILE: /run/secrets/redis-password

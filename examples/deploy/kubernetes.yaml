@@ -38,6 +38,7 @@ spec:
           imagePullPolicy: IfNotPresent
           env: # as in production.conf
             - {name: EVBUS_BUS_NAME, value: evbus-example} # the label "bus" of all metrics
+            - {name: EVBUS_BUS_MODE, value: hybrid}
             - {name: EVBUS_REDIS_HOST, value: REDIS-HOST}
             - {name: EVBUS_REDIS_USERNAME, value: app}
             # The bus reads the file for each connection, so a new password needs no restart.
@@ -47,7 +48,8 @@ spec:
             - {name: EVBUS_OUTBOX_AGE, value: 10m}
             - {name: EVBUS_OUTBOX_FULL, value: reject}
             - {name: EVBUS_FAILOVER_WINDOW, value: 30s}
-            - {name: EVBUS_HTTP_LISTEN, value: "0.0.0.0:9101"}
+            # Answers over IPv6 and IPv4. On nodes without IPv6, use "0.0.0.0:9101".
+            - {name: EVBUS_HTTP_LISTEN, value: "[::]:9101"}
           ports:
             - {name: http, containerPort: 9101}
           # The port is open as soon as the bus is, with or without Redis.

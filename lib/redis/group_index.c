@@ -582,7 +582,7 @@ static bool report_missing(const struct evb_grouped *grouped)
         return false;
     snprintf(reason, sizeof reason,
              "Redis has lost its data, including group %.*s (lost groups: %zu). A group misses all "
-             "events until a member recreates it. Set appendonly yes",
+             "events until a member recreates it. Set appendonly yes, first with CONFIG SET",
              (int)(key.length - head), key.ptr + head, missing);
     recovery->hooks->gap(&(struct evb_gap){EVB_LOSS_FLUSHED, reason, start_of_loss_ms(grouped),
                                            evb_recovery_gap_end_ms(recovery), -1,

@@ -82,6 +82,19 @@ unit_is_understood() {
 
 # ---- what runs ----
 
+# In a network namespace, which stands for the pod.
+pod_answers() { # pod_answers ADDRESS...
+    local listen address bad=0
+    listen=$(sed -n 's/.*name: EVBUS_HTTP_LISTEN, value: "\(.*\)".*/\1/p' examples/deploy/kubernetes.yaml)
+    ip link set lo up || return
+    EVBUS_HTTP_LISTEN=$listen "$B/work_queue" work &
+    for address; do
+        until_true curl -gfs --noproxy '*' "http://$address:9101/health/live" || bad=1
+    done
+    kill -9 $! && wait $! 2>/dev/null
+    return $bad
+}
+
 # The servers start in this shell, which ends them; a check runs in another one.
 
 start_redis() {
@@ -223,6 +236,12 @@ if [ "$(id -u)" = 0 ] && command -v systemd-nspawn >/dev/null && [ -e /lib/syste
     check 'Redis and the service run under systemd by the commands of README.md' tests/packaging/deploy/systemd.sh "$B"
 else
     skip 'the service runs under systemd' 'needs root, systemd-container and the redis-server of Debian'
+fi
+if unshare -rn sh -c 'ip link set lo up && ip -6 address show lo | grep ::1' >/dev/null 2>&1; then
+    B=$B check 'the pod answers its probes over IPv4 and IPv6' \
+        unshare -rn bash -c "$(declare -f until_true pod_answers); pod_answers 127.0.0.1 '[::1]'"
+else
+    skip 'the pod answers its probes over IPv4 and IPv6' 'needs a network namespace with IPv6, and iproute2'
 fi
 
 start_redis

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Redis with redis.conf and users.acl of examples/deploy/ keeps its data through a restart and a replica's promotion.
-# B is the build folder.
+# Redis with redis.conf and users.acl of examples/deploy/ keeps its data through their installation, a restart and a
+# replica's promotion. B is the build folder.
 set -u
 B=$(cd "${B:-build}" && pwd)
 folder=$PWD/examples/deploy
@@ -80,6 +80,69 @@ is_in_sync() { # the replica has written its own file, and has all that the mast
     offset=$(reports master 'master_repl_offset:.*') && reports replica master_link_status:up &&
         reports replica "$offset" && reports replica aof_rewrite_in_progress:0 && reports replica aof_rewrite_scheduled:0
 }
+
+# ---- "Redis on a host" of README.md, with $work/host for /etc/redis ----
+
+start_host() {
+    redis-server "$work/host/redis.conf" >>"$work/log" 2>&1 &
+    pids[host]=$!
+    until_true test -S "$work/host/socket"
+}
+
+has_ended() { ! kill -0 "$1"; }
+
+restart_host() { # Redis refuses to stop while it writes its first append-only file
+    kill "${pids[host]}"
+    check 'the server stops at SIGTERM' until_true has_ended "${pids[host]}"
+    kill -9 "${pids[host]}" 2>/dev/null
+    wait "${pids[host]}"
+    start_host
+}
+
+# The server starts with the default persistence, which is snapshots. Each key delays its rewrite.
+prepare_host() {
+    mkdir "$work/host" "$work/copies"
+    printf '%s\n' 'port 0' "unixsocket $work/host/socket" "dir $work/host" 'rdb-key-save-delay 100000' \
+        'user app on >APP-PASSWORD allkeys allchannels +@all' >"$work/host/redis.conf"
+    sed "s|/etc/redis|$work/host|" "$folder/redis.conf" >"$work/copies/redis.conf"
+    cp "$folder/users.acl" "$work/copies"
+    start_host
+}
+
+follow_readme() {
+    local steps
+    # shellcheck disable=SC2016 # backquotes are Markdown
+    steps=$(sed -n '/^## Redis on a host/,/^A replica/p' "$folder/README.md" | sed -n '/^```$/,/^```$/{//!p}' |
+        sed "s/sudo //g; s/ -o redis//; s/systemctl restart redis-server/restart_host/; s|/etc/redis|$work/host|g
+            s|redis-cli|& -s $work/host/socket|")
+    cd "$work/copies" && eval "$steps"
+    cd "$OLDPWD" || exit 1
+}
+
+enable_tls() { # with the commented lines of redis.conf
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=redis \
+        -addext subjectAltName=IP:127.0.0.1 -keyout "$work/host/redis.key" -out "$work/host/redis.crt" &&
+        cp "$work/host/redis.crt" "$work/host/ca.crt" &&
+        sed -i -E "s/^#(port|tls-)/\1/; s/^tls-port .*/tls-port $port\nbind 127.0.0.1/" "$work/host/evbus.conf"
+}
+
+prepare_host
+check 'a server has a group' create_group host
+check 'and events' publish host
+check "and another application's key" redis-cli -s "$work/host/socket" set cart 7
+sed -i '/^user /d' "$work/host/redis.conf"
+follow_readme
+check 'the steps of README.md enable the append-only file' until_true reports host aof_enabled:1
+check 'the server has loaded it' until_true reports host loading:0
+check 'the steps keep the data' has_data host 1
+check "also the other application's" test "$(admin host get cart)" = 7
+check 'the TLS lines are enabled' enable_tls
+restart_host
+check 'a service connects over TLS' until_true "$B/evbus" --config "$folder/production.conf" -X redis.port="$port" \
+    -X redis.password.file="$folder/redis-password" -X tls.enabled=yes -X tls.ca.file="$work/host/ca.crt" health
+stop host
+
+# ---- a new server ----
 
 check 'the default user is that of evbus_acl(7)' default_user_matches_the_manual
 start master

@@ -273,11 +273,12 @@ static const char *take_message(struct evb_loss_message *why, int64_t events, ch
 
 void evb_account_explain_rollback(int64_t events, char *text, size_t room)
 {
-    snprintf(text, room,
-             "Redis has lost up to %lld acknowledged %s, which may have been delivered: set "
-             "publish.replicas for failovers, and appendonly yes with appendfsync always for "
-             "crashes (failover.window resends only what fits into the outbox)",
-             (long long)events, evb_plural(events, "event", "events"));
+    snprintf(
+        text, room,
+        "Redis has lost up to %lld acknowledged %s, which may have been delivered: set "
+        "publish.replicas for failovers, and appendonly yes (first with CONFIG SET) and "
+        "appendfsync always for crashes (failover.window resends only what fits into the outbox)",
+        (long long)events, evb_plural(events, "event", "events"));
 }
 
 static int take_dropped(struct evb_losses *lost, char text[EVB_LOST_TEXT])

@@ -138,11 +138,11 @@ void evb_outbox_check_discarded(struct evb_outbox *outbox, uint64_t mark, int64_
     if (mark > 0)
         report_rollback(outbox, mark, events);
     else if (idle_ms <= MARK_LIVES_MS)
-        evb_log(
-            outbox->log, EVB_LOG_GAP,
-            "Redis has no record of this bus's earlier events: it restarted, failed over, was "
-            "flushed or evicts keys. Any that were still undelivered may be lost: set "
-            "appendonly yes and maxmemory-policy noeviction, and publish.replicas for failovers");
+        evb_log(outbox->log, EVB_LOG_GAP,
+                "Redis has no record of this bus's earlier events: it restarted, failed over, was "
+                "flushed or evicts keys. Any that were still undelivered may be lost: set "
+                "appendonly yes (first with CONFIG SET) and maxmemory-policy noeviction, and "
+                "publish.replicas for failovers");
     if (mark < discarded->reported_after || mark > discarded->reported_to)
         discarded->reported_after = mark;
     discarded->reported_to = discarded->last;

@@ -75,7 +75,7 @@ END_TEST
 START_TEST(doctor_advises_no_missing_command)
 {
     struct server *server = start_plain("rename-command CONFIG \"\"\nmaxmemory-policy allkeys-lru");
-    expect_doctor("provider's settings or in redis.conf, set appendonly yes");
+    expect_doctor("In your provider's settings, set appendonly yes. If only redis.conf is changed");
     expect_doctor("provider's settings or in redis.conf, set maxmemory-policy noeviction");
     server_free(server);
 }

@@ -30,11 +30,14 @@ use() { # as process of the booted system
     cd /top
     export PATH=/build:$PATH
     (cd examples/deploy && eval "$(cd /top && commands '')")
+    systemctl start redis-server
+    evbus -h 127.0.0.1 pub stored.before
     (cd examples/deploy && eval "$(cd /top && commands 'Redis on a host')")
     sed -i 's/REDIS-HOST/127.0.0.1/' examples/deploy/evbus-example.service
     eval "$(commands systemd)"
 
     export EVBUS_REDIS_USERNAME=app EVBUS_REDIS_PASSWORD_FILE=/etc/evbus-example/redis-password
+    evbus history | grep stored.before
     has ready
     evbus stats 127.0.0.1:9101
     evbus pub --wait job '{"n":1}'

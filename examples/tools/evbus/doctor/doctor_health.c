@@ -297,9 +297,13 @@ static void check_persistence(struct doctor *doctor)
         doctor_say(doctor, "persistence", DOCTOR_OK, "off, and not needed with history.enabled=no");
     else
         doctor_say(doctor, "persistence", DOCTOR_WARNING,
-                   "a restart of Redis loses %s, so subscribers can miss events\n%s appendonly yes",
+                   "a restart of Redis loses %s, so subscribers can miss events\n%s. If only "
+                   "redis.conf is changed, Redis restarts empty; see evbus_production(7)",
                    snapshots ? "the events after the last snapshot" : "the history",
-                   how_to_set(doctor));
+                   doctor->lacks_config
+                       ? "In your provider's settings, set appendonly yes"
+                       : "Run 'CONFIG SET appendonly yes' in redis-cli, wait for its rewrite, and "
+                         "then change redis.conf too");
     if (on && doctor_is_on(doctor, "history.enabled"))
         check_fsync(doctor);
 }
