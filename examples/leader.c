@@ -20,27 +20,52 @@
  * away=last, the leader keeps polling in an outage, and may overlap with its successor. */
 #define OPTIONS "leader=scheduler poll=2s when=always away=last retries=3 deliver=workers key=all"
 
-/* One transaction, which refuses a former leader's lower fencing token. It is idempotent, because
- * an event and a poll can find the same task. evbus_leaders(7) shows the same in SQL. */
-static int schedule(int folder, long id, const char *token, const char *found_by)
+static int fail(long id, const char *step)
 {
-    char highest[32] = "", pending[40], scheduled[40];
+    warn("task %ld: cannot %s", id, step);
+    return -1;
+}
+
+/* Records the token, unless a newer leader has recorded a higher one. The file stays locked until
+ * it is closed. */
+static int accept_token(int fence, long id, const char *token)
+{
+    char highest[32] = "";
+    if (lockf(fence, F_LOCK, 0) < 0)
+        return fail(id, "lock the fencing token");
+    if (read(fence, highest, sizeof highest - 1) < 0)
+        return fail(id, "read the fencing token");
+    if (strtoll(token, NULL, 10) < strtoll(highest, NULL, 10)) {
+        warnx("task %ld: refused, because a newer leader has written", id);
+        return -1;
+    }
+    if (pwrite(fence, token, strlen(token), 0) != (ssize_t)strlen(token))
+        return fail(id, "write the fencing token");
+    return 0;
+}
+
+/* It is idempotent, because an event and a poll can find the same task. */
+static int mark_scheduled(int folder, long id, const char *token, const char *found_by)
+{
+    char pending[40], scheduled[40];
     snprintf(pending, sizeof pending, "%ld.pending", id);
     snprintf(scheduled, sizeof scheduled, "%ld.scheduled", id);
-    int rc = -1, fence = openat(folder, "fence", O_RDWR | O_CREAT | O_CLOEXEC, 0666);
-    if (fence < 0 || lockf(fence, F_LOCK, 0) < 0 || read(fence, highest, sizeof highest - 1) < 0)
-        warn("cannot read the fencing token");
-    else if (strtoll(token, NULL, 10) < strtoll(highest, NULL, 10))
-        warnx("task %ld: refused, because a newer leader has written", id);
-    else if (pwrite(fence, token, strlen(token), 0) > 0 &&
-             (rc = renameat(folder, pending, folder, scheduled)) == 0)
-        printf("task %ld scheduled by %s, fencing token %s\n", id, found_by, token);
-    else if (errno == ENOENT)
-        rc = 0; /* no longer pending */
-    else
-        warn("%s", pending);
-    if (fence >= 0)
-        close(fence); /* releases the lock */
+    if (renameat(folder, pending, folder, scheduled) < 0)
+        return errno == ENOENT ? 0 : fail(id, "rename its file"); /* ENOENT: no longer pending */
+    printf("task %ld scheduled by %s, fencing token %s\n", id, found_by, token);
+    return 0;
+}
+
+/* One transaction, which refuses a former leader. evbus_leaders(7) shows the same in SQL. */
+static int schedule(int folder, long id, const char *token, const char *found_by)
+{
+    int fence = openat(folder, "fence", O_RDWR | O_CREAT | O_CLOEXEC, 0666);
+    if (fence < 0)
+        return fail(id, "open the fencing token's file");
+    int rc = accept_token(fence, id, token);
+    if (rc == 0)
+        rc = mark_scheduled(folder, id, token, found_by);
+    close(fence); /* releases the lock */
     return rc;
 }
 
