@@ -3,7 +3,7 @@
  * an outbox file. The program's name selects the release: stored_RELEASE. main() lists the cases by
  * the oldest release that has their feature.
  */
-#include "harness/bus.h"
+#include "compat/stored.h"
 #include "harness/clock.h"
 #include "harness/cluster.h"
 #include "harness/stream.h"
@@ -17,23 +17,23 @@
 
 #define REGISTRY_KEY "evbus:group:{0}"
 
-enum { HOUR_MS = 3600000, TYPES = 40 /* enough for all partitions of a Cluster */ };
+enum { TYPES = 40 /* enough for all partitions of a Cluster */ };
 enum { SLOT_OF_TAG_0 = 13907 };
 
 static const char *const directions[][2] = {{"released", "today"}, {"today", "released"}};
 
-static struct server *server; /* NULL: the test has a Cluster */
+struct server *server;
 static struct cluster cluster;
-static char address[200];                    /* the settings that lead to either */
-static const char *first_kind, *second_kind; /* the first stores, the second continues */
+static char address[200]; /* the settings that lead to either */
+const char *first_kind, *second_kind;
 
-static void start(struct child *member, const char *kind, const char *settings)
+void start(struct child *member, const char *kind, const char *settings)
 {
     member_start(member, kind);
     tell(member, "open %s %s %s", address, MEMBER_SETTINGS " " QUICK_TAKEOVER, settings);
 }
 
-static void setup(int direction, bool clustered)
+void setup(int direction, bool clustered)
 {
     first_kind = directions[direction][0];
     second_kind = directions[direction][1];
@@ -47,7 +47,7 @@ static void setup(int direction, bool clustered)
              cluster.node[0]->port);
 }
 
-static void teardown(void)
+void teardown(void)
 {
     if (server)
         server_free(server);
@@ -55,7 +55,7 @@ static void teardown(void)
         cluster_free(&cluster);
 }
 
-static void expect_in_order(struct child *member, const char *tag, int from, int to)
+void expect_in_order(struct child *member, const char *tag, int from, int to)
 {
     expect_once(member, NULL, tag, from, to);
     ck_assert_int_eq(await(member, NULL, tag, from, to).reordered, 0);
@@ -252,7 +252,7 @@ END_TEST
 
 /* ---- the additions to format 2; `master` has the keys ---- */
 
-static void await_count(struct server *master, const char *command, int count)
+void await_count(struct server *master, const char *command, int count)
 {
     for (struct wait w = wait_for(FAST_MS); server_command(master, command) != count;)
         ck_assert_msg(wait_more(&w), "%s is not %d", command, count);
@@ -694,7 +694,7 @@ END_TEST
 
 /* ---- start times, copy ranges, returned jobs and causes ---- */
 
-static bool reply_has(const char *command, const char *text)
+bool reply_has(const char *command, const char *text)
 {
     char *reply = server_text(server, command);
     bool has = reply && strstr(reply, text);
@@ -920,91 +920,7 @@ START_TEST(stamps_in_a_sharded_cluster)
 }
 END_TEST
 
-/* ---- the history's limits and summaries ---- */
-
-static void await_in_status_report(const char *text)
-{
-    evbus *observer = server_bus(server, "bus.role", "observer", NULL);
-    expect_connected(observer, FAST_MS);
-    bool has = false;
-    for (struct wait w = wait_for(FAST_MS); !has;) {
-        ck_assert_msg(wait_more(&w), "no report has %s", text);
-        char *reports = evbus_services_json(observer, 500);
-        has = reports && strstr(reports, text);
-        evbus_string_free(reports);
-    }
-    bus_end(observer);
-}
-
-/* Each version records a part of the limits. Then both apply all of them without any setting. */
-START_TEST(recorded_limits)
-{
-    struct child member;
-    setup(_i, false);
-    server_command(server, "XADD " STREAM_KEY " %lld-1 c evbus:events:old e x",
-                   (long long)now_wall_us() / 1000 - 5LL * HOUR_MS);
-    start(&member, first_kind, "history.ttl=8d history.max.bytes=1GiB");
-    finish(&member);
-    start(&member, second_kind, "history.max.events=2000000");
-    finish(&member);
-
-    for (int i = 0; i < 2; i++) {
-        start(&member, directions[_i][i], "");
-        await_in_status_report("{\"history.ttl\":\"192h\",\"history.max.events\":\"2000000\","
-                               "\"history.max.bytes\":\"1GiB\"}");
-        finish(&member);
-        ck_assert_int_eq(server_command(server, "XLEN " STREAM_KEY), 1);
-    }
-    teardown();
-}
-END_TEST
-
-/* Reads the three events of the type "rare", and returns how many XRANGE calls that took. */
-static int count_reads_for_rare_events(const char *kind)
-{
-    static const char label[] = "cmdstat_xrange:calls=";
-    struct child reader;
-    start(&reader, kind, "");
-    ck_assert_int_eq(server_command(server, "CONFIG RESETSTAT"), 0);
-    tell(&reader, "sub rare ok rare from=all");
-    expect_in_order(&reader, "rare", 1, 3);
-    finish(&reader);
-
-    char *stats = server_text(server, "INFO commandstats");
-    const char *calls = strstr(stats, label);
-    ck_assert_ptr_nonnull(calls);
-    int count = atoi(calls + strlen(label));
-    free(stats);
-    return count;
-}
-
-/* One version summarizes the history. The other skips the blocks without a wanted type, and
- * removes the summaries of trimmed events. */
-START_TEST(summaries)
-{
-    struct child member;
-    setup(_i, false);
-    start(&member, first_kind, "");
-    for (int n = 1; n <= 3; n++) {
-        tell(&member, "publish common 1 2000 0");
-        tell(&member, "publish rare %d %d 0", n, n);
-    }
-    finish(&member);
-
-    int scanning = count_reads_for_rare_events(first_kind);
-    ck_assert(reply_has("HKEYS " STREAM_STATE, "types:"));
-    ck_assert_int_lt(count_reads_for_rare_events(second_kind), scanning / 3);
-
-    ck_assert_int_gt(server_command(server, "XTRIM " STREAM_KEY " MAXLEN 0"), 0);
-    start(&member, second_kind, "");
-    await_count(server, "HEXISTS " STREAM_STATE " summaries", 0);
-    ck_assert(!reply_has("HKEYS " STREAM_STATE, "types:"));
-    finish(&member);
-    teardown();
-}
-END_TEST
-
-static void add(Suite *suite, const char *name, const TTest *test, int count)
+void add(Suite *suite, const char *name, const TTest *test, int count)
 {
     TCase *tcase = tcase_create(name);
     suite_set_timeout(tcase, 60);
@@ -1055,9 +971,7 @@ int main(int argc, char **argv)
         add(suite, "stamps_in_a_sharded_cluster", stamps_in_a_sharded_cluster, 4);
     if (release_is_at_least("0.12.0"))
         add(suite, "outbox_directory", outbox_directory, 2);
-    if (release_is_at_least("0.13.0")) {
-        add(suite, "recorded_limits", recorded_limits, 2);
-        add(suite, "summaries", summaries, 2);
-    }
+    if (release_is_at_least("0.13.0"))
+        add_history_cases(suite);
     return suite_run(suite, argc, argv);
 }

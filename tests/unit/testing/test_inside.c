@@ -357,6 +357,29 @@ START_TEST(other_clients)
 }
 END_TEST
 
+/* The first query stores the digests, and the second uses them. */
+START_TEST(long_types_are_summarized_with_digests)
+{
+    for (int i = 0; i < 800; i++) {
+        char type[80];
+        snprintf(type, sizeof type, "user.%064d", i);
+        bus_publish(shop, i == 400 ? "rare" : type, "0");
+    }
+    pass(0);
+    for (int i = 0; i < 2; i++) {
+        evbus_list *found = evbus_history(office, "type=rare", 30 * SECOND_MS);
+        ck_assert_int_eq(evbus_list_count(found), 1);
+        evbus_list_free(found);
+    }
+
+    redisContext *client = redisConnectUnix(evbus_test_url(redis) + strlen("unix://"));
+    redisReply *summary = redisCommand(client, "HGET evbus:history:{0}:state types:1");
+    ck_assert(summary->type == REDIS_REPLY_STRING && strstr(summary->str, "#\n"));
+    freeReplyObject(summary);
+    redisFree(client);
+}
+END_TEST
+
 static void send_now(redisContext *client)
 {
     int done = 0;
@@ -476,6 +499,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, on_the_programs_own_loop);
     tcase_add_test(tests, while_buses_come_and_go);
     tcase_add_test(tests, other_clients);
+    tcase_add_test(tests, long_types_are_summarized_with_digests);
     tcase_add_test(tests, readers_take_turns);
     tcase_add_test(tests, leaves_nothing);
     tcase_add_test(tests, forked_child_is_refused_and_leaves_the_server_running);

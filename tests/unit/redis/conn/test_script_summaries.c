@@ -5,9 +5,13 @@
 #include "fixtures/script.h"
 #include "harness/commandstats.h"
 
-#define PREFIX "events:"
+#define PREFIX     "events:"
+/* These two types have the same digest. */
+#define TWIN       "user.0000000000000000000003b2"
+#define OTHER_TWIN "user.0000000000000000000005bc"
 
 enum { MOST_ENTRIES = 40000, BLOCK = 256, EVENT_BYTES = 200, PAGE_BYTES = 1 << 20, STEPS = 150 };
+enum { SHORT_ID = 6, LONG_ID = 64, TYPE_BYTES = 72 };
 
 struct position {
     long long ms, n;
@@ -16,7 +20,7 @@ struct position {
 struct entry {
     struct position at;
     int count; /* above 1 for a coalesced entry */
-    char type[48];
+    char type[TYPE_BYTES];
 };
 
 static struct history {
@@ -24,6 +28,8 @@ static struct history {
     int length;
     struct position last;
 } history, replica;
+
+static int id_length, event_bytes; /* of the entries that are added next */
 
 struct read {
     bool back, inclusive;
@@ -71,6 +77,8 @@ static struct position position_in(const char *text)
 static void begin(void)
 {
     setup();
+    id_length = SHORT_ID;
+    event_bytes = EVENT_BYTES;
     history.length = replica.length = 0;
     history.last = replica.last = (struct position){atoll(ask("TIME%s", "")) * 1000, 0};
 }
@@ -98,13 +106,13 @@ static void store_from(int index)
     evb_buf_init(&list);
     for (const struct entry *entry = &history.entries[index];
          entry < &history.entries[history.length]; entry++) {
-        char line[120];
+        char line[160];
         int length = snprintf(line, sizeof line, "%s %d " PREFIX "%s,", text_of(entry->at),
                               entry->count, entry->type);
         evb_buf_add(&list, line, (size_t)length);
     }
     ck_assert_msg(server_command(server, "EVAL %s 2 s t %b %d %s", script, list.data, list.length,
-                                 EVENT_BYTES, text_of(history.last)) >= 0,
+                                 event_bytes, text_of(history.last)) >= 0,
                   "%s", server_error());
     evb_buf_fini(&list);
 }
@@ -114,8 +122,8 @@ static void fill(int count, int types)
 {
     int index = history.length;
     for (int i = 0; i < count; i++) {
-        char type[48];
-        snprintf(type, sizeof type, "user.%06d", i % types);
+        char type[TYPE_BYTES];
+        snprintf(type, sizeof type, "user.%0*d", id_length, i % types);
         history.last.ms += i % 3 == 0;
         add_entry(i == count / 2 ? "rare" : type, 1);
     }
@@ -146,6 +154,13 @@ static long long count_summaries(void)
     return server_command(
         server, "EVAL %s 1 t",
         "return select(2, string.gsub(table.concat(redis.call('HKEYS', KEYS[1])), 'types:', ''))");
+}
+
+static long long count_summaries_with_digests(void)
+{
+    return server_command(
+        server, "EVAL %s 1 t",
+        "return select(2, string.gsub(table.concat(redis.call('HVALS', KEYS[1])), '#', ''))");
 }
 
 /* ---- reading, with and without the script ---- */
@@ -324,9 +339,21 @@ START_TEST(summary_of_another_block_is_replaced)
 }
 END_TEST
 
+/* A bus with a shorter channel prefix has written the summaries, so they list other names. */
+START_TEST(summary_for_another_prefix_is_ignored)
+{
+    id_length = _i ? LONG_ID : SHORT_ID;
+    fill(10 * BLOCK, 100);
+    run(EVB_SCRIPT_READ, "2", "s", "t", "(0-0", "1", "+", "20", "1048576", "", "even", "nobody\n",
+        NULL);
+    ck_assert_int_ge(count_summaries(), 9);
+    count_ranges(rare_events(false));
+}
+END_TEST
+
 START_TEST(summaries_take_at_most_three_percent)
 {
-    static const int types[] = {100, 115, 130, 145, 160, 256};
+    static const int types[] = {100, 115, 130, 160, 230, 256};
     fill(20 * BLOCK, types[_i]);
     FENCE("3600000");
     long long before = server_command(server, "MEMORY USAGE t SAMPLES 0");
@@ -374,11 +401,81 @@ START_TEST(refused_commands_only_cause_scanning)
                                            "ACL SETUSER default -xlen", "CONFIG SET maxmemory 1"};
     fill(5 * BLOCK, 3);
     count_ranges(rare_events(false));
-    fill(5 * BLOCK, 3);
+    fill(3 * BLOCK, 3);
+    id_length = LONG_ID;
+    fill(3 * BLOCK, 5000);
     delete_entry(BLOCK + 100);
     ck_assert_int_eq(server_command(server, refusals[_i]), 0);
     for (int i = 0; i < 4; i++)
         count_ranges(rare_events(i % 2));
+}
+END_TEST
+
+/* ---- long types ---- */
+
+/* Calls that are shorter than a block, or end far from its boundary, must also complete it. */
+START_TEST(later_reads_skip_long_types)
+{
+    static const int bytes[] = {PAGE_BYTES, 50000};
+    struct read read = rare_events(_i % 2);
+    read.bytes = bytes[_i / 2];
+    id_length = LONG_ID;
+    fill(40 * BLOCK, 5000);
+    long long first = count_ranges(read);
+    ck_assert_int_eq(count_summaries_with_digests(), 40);
+    ck_assert_int_lt(count_ranges(rare_events(false)), first / 20);
+    ck_assert_int_lt(count_ranges(rare_events(true)), first / 20);
+}
+END_TEST
+
+START_TEST(block_that_begins_with_a_bundle_gets_digests)
+{
+    id_length = LONG_ID;
+    fill(2 * BLOCK - 5, 5000);
+    add_entry("user.1", 10);
+    store_from(history.length - 1);
+    fill(2 * BLOCK, 5000);
+    count_ranges(rare_events(_i));
+    ck_assert_int_eq(count_summaries_with_digests(), 4);
+}
+END_TEST
+
+/* The types of a block's first part are too many for its small events, but not for the block. */
+START_TEST(wildcards_skip_blocks_whose_types_fit)
+{
+    struct read read = rare_events(false);
+    id_length = LONG_ID;
+    fill(BLOCK - 1, 1);
+    for (int part = 0; part < 20; part++) {
+        read.start = history.last;
+        event_bytes = part % 2 ? 3000 : EVENT_BYTES;
+        fill(BLOCK / 2, part % 2 ? 1 : 100);
+        strcpy(read.patterns, "nobody\n");
+        compare_with_scan(&read);
+        ck_assert_int_eq(count_summaries_with_digests(), 0);
+    }
+    read = rare_events(false);
+    strcpy(read.patterns, "nobody.*\n");
+    long long first = count_ranges(read);
+    ck_assert_int_lt(count_ranges(read), first / 5);
+}
+END_TEST
+
+START_TEST(colliding_digest_only_causes_scanning)
+{
+    struct read read = rare_events(_i);
+    id_length = LONG_ID;
+    fill(3 * BLOCK + 100, 5000);
+    add_entry(TWIN, 1);
+    store_from(history.length - 1);
+    fill(3 * BLOCK, 5000);
+    strcpy(read.patterns, "nobody\n");
+    count_ranges(read);
+    long long without_collision = count_ranges(read);
+    strcpy(read.patterns, OTHER_TWIN "\n");
+    ck_assert_int_gt(count_ranges(read), without_collision);
+    strcpy(read.patterns, TWIN "\n");
+    compare_with_scan(&read);
 }
 END_TEST
 
@@ -407,12 +504,13 @@ static int random_index(void)
 
 static void append_randomly(enum numbering numbering, int count)
 {
-    static const char *const rare[] = {"rare", "rarer", "job.7.failed", "use", "line\nrare"};
+    static const char *const rare[] = {"rare",       "rarer", "job.7.failed", "use",
+                                       "line\nrare", TWIN,    OTHER_TWIN};
     static const int bundles[] = {2, 7, 255, 256}, jumps[] = {1, 300, -1, -3, -300};
-    int index = history.length;
+    int index = history.length, types = id_length == LONG_ID && below(4) ? 5000 : 8;
     for (int i = 0; i < count; i++) {
-        char type[48];
-        snprintf(type, sizeof type, "user.%d", below(8));
+        char type[TYPE_BYTES];
+        snprintf(type, sizeof type, "user.%0*d", id_length, below(types));
         history.last.ms += below(3) == 0;
         if (numbering == IRREGULAR && history.last.n > 300 && below(700) == 0)
             history.last = (struct position){history.last.ms + 1, history.last.n + ONE_OF(jumps)};
@@ -431,9 +529,9 @@ static void add_pattern(struct read *read, const char *pattern)
 
 static void read_randomly(void)
 {
-    static const char *const patterns[] = {"rare",     "rarer",     "use",
-                                           "nobody",   "job.>",     "*.*.failed",
-                                           "user.*.x", "glob:*are", "glob:u?e"};
+    static const char *const patterns[] = {"rare",     "rarer",      "use",      "nobody",
+                                           "job.>",    "*.*.failed", "user.*.x", "glob:*are",
+                                           "glob:u?e", TWIN,         OTHER_TWIN};
     static const int most[] = {1, 3, 100}, bytes[] = {20000, 100000, PAGE_BYTES};
     struct read read = {.back = below(2), .role = below(5) ? "" : "observer"};
     read.most = ONE_OF(most);
@@ -511,10 +609,12 @@ static void change_randomly(enum numbering numbering)
 START_TEST(random_reads_equal_a_plain_scan)
 {
     seed = suite_seed("histories and reads") + (unsigned)_i;
-    append_randomly(_i, 2000);
+    enum numbering numbering = _i % NUMBERINGS;
+    id_length = _i < NUMBERINGS ? SHORT_ID : LONG_ID;
+    append_randomly(numbering, 2000);
     for (int step = 0; step < STEPS; step++) {
         if (below(7) == 0)
-            change_randomly(_i);
+            change_randomly(numbering);
         else
             read_randomly();
     }
@@ -532,11 +632,16 @@ int main(int argc, char **argv)
     tcase_add_test(tc, deleted_entry_stays_a_gap);
     tcase_add_test(tc, irregular_numbers_are_not_skipped);
     tcase_add_test(tc, summary_of_another_block_is_replaced);
+    tcase_add_loop_test(tc, summary_for_another_prefix_is_ignored, 0, 2);
     tcase_add_loop_test(tc, summaries_take_at_most_three_percent, 0, 6);
     tcase_add_test(tc, heartbeat_removes_summaries_of_trimmed_entries);
     tcase_add_loop_test(tc, observers_skip_but_write_nothing, 0, 2);
     tcase_add_loop_test(tc, refused_commands_only_cause_scanning, 0, 4);
-    tcase_add_loop_test(tc, random_reads_equal_a_plain_scan, 0, NUMBERINGS);
+    tcase_add_loop_test(tc, later_reads_skip_long_types, 0, 4);
+    tcase_add_loop_test(tc, block_that_begins_with_a_bundle_gets_digests, 0, 2);
+    tcase_add_test(tc, wildcards_skip_blocks_whose_types_fit);
+    tcase_add_loop_test(tc, colliding_digest_only_causes_scanning, 0, 2);
+    tcase_add_loop_test(tc, random_reads_equal_a_plain_scan, 0, 2 * NUMBERINGS);
     suite_add_tcase(suite, tc);
     return suite_run(suite, argc, argv);
 }
