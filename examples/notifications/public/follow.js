@@ -154,6 +154,7 @@ export function follow(type, show, reload, options = {}) {
         on('message', savePosition);
         on('message', ({ data }) => show(JSON.parse(data)));
         on('gap', reload);
+        on('lost', reload); // the page has read too slowly, on a bus without history
         on('error', retry); // EventSource itself would reconnect with the old token
     }, settings?.signal);
 }

@@ -49,6 +49,8 @@ async function fetchMessages(type) {
 function startFeed(section, type) {
     const list = find(`${section} ol`);
     const status = find(`${section} .status`);
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let retryTimer;
 
     /** @param {Message} message */
     function show(message) {
@@ -68,9 +70,12 @@ function startFeed(section, type) {
             status.textContent = list.children.length > 0 ? '' : 'Nothing yet.';
         } catch (error) {
             status.textContent = `Cannot load earlier messages (${error}). Retrying…`;
-            setTimeout(reload, RETRY_MS);
+            clearTimeout(retryTimer);
+            retryTimer = setTimeout(reload, RETRY_MS);
         }
     }
+
+    reload(); // follow() calls it only once the gateway answers
 
     // An event from "evbus pub" may have no id or timestamp in its data. Logging in reloads this page, so it needs no
     // signal to stop the stream, as a single-page application does.

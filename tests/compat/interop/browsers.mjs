@@ -124,11 +124,14 @@ function startNginx() {
 
 /**
  * Relays TCP connections. After silence(), the current ones carry nothing and stay open, as when a router forgets them.
- * @type {(port: string, targetPort: string) => {silence: () => void}}
+ * stall() stops reading their responses, until the function that it returns is called.
+ * @type {(port: string, targetPort: string) => {silence: () => void, stall: () => () => void}}
  */
 function startRelay(port, targetPort) {
     /** @type {(() => void)[]} */
     const silencers = [];
+    /** @type {import('node:net').Socket[]} */
+    const targets = [];
     createServer({ allowHalfOpen: true, noDelay: true }, (near) => {
         const far = connect({ host: '127.0.0.1', port: Number(targetPort), noDelay: true });
         let isSilent = false;
@@ -138,8 +141,14 @@ function startRelay(port, targetPort) {
             from.on('error', () => isSilent || to.destroy());
         }
         silencers.push(() => { isSilent = true; });
+        targets.push(far);
     }).listen(Number(port), '127.0.0.1');
-    return { silence: () => silencers.splice(0).forEach((silence) => silence()) };
+
+    function stall() {
+        targets.forEach((far) => far.pause());
+        return () => targets.forEach((far) => far.resume());
+    }
+    return { silence: () => silencers.splice(0).forEach((silence) => silence()), stall };
 }
 
 const beforeNginx = startRelay(sitePort, nginxPort);
@@ -149,7 +158,8 @@ const behindNginx = startRelay(upstreamPort, gatewayPort);
 const askGateway = (path, token = TEST_TOKEN) =>
     fetch(GATEWAY_URL + path, { headers: { authorization: `Bearer ${token}`, connection: 'close' } });
 
-const countClients = async () => (await (await askGateway('/stats')).json()).gateway.clients;
+const gatewayStats = async () => (await (await askGateway('/stats')).json()).gateway;
+const countClients = async () => (await gatewayStats()).clients;
 
 /** @type {(type: string, text: string) => void} */
 function publish(type, text) {
@@ -186,10 +196,13 @@ async function clickLogin(page, name) {
     await page.click(`nav button:nth-child(${position})`);
 }
 
+const COUNT_LOADS = `performance.getEntriesByType('resource').filter(({ name }) => name.includes('/messages?')).length`;
+
 /** @type {(url: string, name: string) => Promise<Page>} */
 async function logIn(url, name) {
     const page = await openPage(url);
     await clickLogin(page, name);
+    await waitFor(page, COUNT_LOADS, 4); // each feed loads when the page opens, and when its stream has started
     await waitFor(page, textsOf('.status'), ['Nothing yet.', 'Nothing yet.']);
     return page;
 }
@@ -232,10 +245,15 @@ function runGuide({ page, type }) {
         { type: 'module', textContent: ${JSON.stringify(code)} }))`);
 }
 
+/** @type {(type: string, own: string[], news: string[]) => object} what runGuide() records of these events */
+function expectedRecords(type, own, news) {
+    const socket = { [type]: ['load', ...own], news: ['load', ...news] };
+    return { socket, stream: { ...socket, [type]: ['load', 'load', ...own] } }; // the guide also loads at the start
+}
+
 /** @type {(page: Page, own: string[]) => Promise<void>} waits until runGuide() has recorded these events of Alice */
 function waitForAlice(page, own) {
-    const expected = { 'user.1': ['load', ...own], news: ['load'] };
-    return waitFor(page, 'window.seen', { stream: expected, socket: expected });
+    return waitFor(page, 'window.seen', expectedRecords('user.1', own, []));
 }
 
 /**
@@ -293,8 +311,7 @@ async function keepNewConnections(milliseconds) {
 
 async function assertReceived(texts = published) {
     for (const { page, type } of users) {
-        const expected = { [type]: ['load', ...texts[type]], news: ['load', ...texts.news] };
-        assert.deepEqual(await page.evaluate('window.seen'), { stream: expected, socket: expected });
+        assert.deepEqual(await page.evaluate('window.seen'), expectedRecords(type, texts[type], texts.news));
         assert.deepEqual([await feed(page, '#own'), await feed(page, '#news')], [texts[type], texts.news]);
     }
 }
@@ -498,6 +515,40 @@ async function streamWithoutHistoryReloadsAndStaysOpen() {
     await kill(gateway);
 }
 
+/**
+ * Floods a type while its only client cannot read, until the gateway has dropped events.
+ * @param {string} type
+ */
+async function overflowClient(type) {
+    const input = `${JSON.stringify('x'.repeat(50000))}\n`.repeat(20);
+    const { messages_lost: lostBefore } = await gatewayStats();
+    const resume = behindNginx.stall();
+    await eventually(async () => {
+        execFileSync(join(build, 'evbus'), ['pub', '--url', redisUrl, '-W', '120', '--lines', type],
+            { env: { ...environment, EVBUS_HISTORY_ENABLED: 'no' }, input });
+        assert.ok((await gatewayStats()).messages_lost > lostBefore);
+    });
+    resume();
+}
+
+async function slowClientsLearnOfLostEvents() {
+    gateway = await startGateway('--set', 'history.enabled=no', '--queue-events', '2', '--queue-bytes', '64KiB');
+    await clockPage.evaluate(`import('/follow.js').then(({ follow, followSocket }) => {
+        connections.length = window.loads = 0;
+        window.kinds = new Set();
+        window.login = new AbortController();
+        follow('user.1', () => {}, () => loads++, { signal: login.signal });
+        followSocket(['news'], ({ type }) => kinds.add(type), { signal: login.signal });
+    })`);
+    await waitFor(clockPage, `[loads, kinds.has('subscribed')]`, [1, true]);
+    await overflowClient('news');
+    await waitFor(clockPage, `[loads, kinds.has('lost')]`, [1, true]);
+    await overflowClient('user.1');
+    await waitFor(clockPage, '[loads > 1, connections.length]', [true, 2]);
+    await clockPage.evaluate('login.abort()');
+    await kill(gateway);
+}
+
 async function streamThatSendsOnlyHeadersIsReplaced() {
     const silent = createHttpServer((_, response) => {
         response.writeHead(200, { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' }).write(':\n\n');
@@ -543,6 +594,18 @@ async function deadNetworkPathIsReplacedWithinNinetySeconds() {
     await page.close();
 }
 
+async function pageShowsItsMessagesWithoutGateway() {
+    const sent = await fetch(`http://127.0.0.1:${applicationPort}/messages`,
+        { method: 'POST', headers: { cookie: 'example_user=1' }, body: new URLSearchParams({ to: '2', text: 'stored' }) });
+    assert.equal(sent.status, 201);
+    await kill(gateway);
+
+    const page = await openPage(SITE_URL);
+    await clickLogin(page, 'Bob');
+    await waitFor(page, `[${textsOf('#own li p')}, ${textsOf('.status')}]`, [['stored'], ['', 'Nothing yet.']]);
+    await page.close();
+}
+
 function logsHaveNoSecrets() {
     const files = readdirSync(folder).filter((name) => name.endsWith('.log'));
     const logs = [...files.map((name) => readFileSync(join(folder, name))), ...servers.map(({ log }) => log)].join('\n');
@@ -554,8 +617,9 @@ const steps = [exampleStartsItsOwnServers, usersConnectThroughNginx, messagesRea
     usersResumeAfterTheirTokensExpire, tokenCoversOnlyItsUser, usersResumeAfterTheGatewayIsKilled,
     plainEventSourceResumesBeforeItsFirstEvent, logoutEndsTheEvents, quietConnectionsStayOpen, silentConnectionsAreReplaced,
     retriesBackOffToThirtySeconds, logoutEndsTheRetries, streamWithoutHistoryReloadsAndStaysOpen,
-    streamThatSendsOnlyHeadersIsReplaced, positionalArgumentsStillResume,
-    ...process.env.EVB_TEST_REAL_TIME ? [deadNetworkPathIsReplacedWithinNinetySeconds] : [], logsHaveNoSecrets];
+    slowClientsLearnOfLostEvents, streamThatSendsOnlyHeadersIsReplaced, positionalArgumentsStillResume,
+    ...process.env.EVB_TEST_REAL_TIME ? [deadNetworkPathIsReplacedWithinNinetySeconds] : [],
+    pageShowsItsMessagesWithoutGateway, logsHaveNoSecrets];
 let passed = 0;
 
 process.on('SIGTERM', () => process.exit(1));
