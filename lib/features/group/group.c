@@ -635,6 +635,8 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
     all->errors = 0;
     all->up_ms = evb_clock_mono_ms();
     all->outage_ms = all->down_ms ? all->up_ms - all->down_ms : 0;
+    if (all->down_ms)
+        evb_takeover_align_ticks(all);
     EVB_LIST_EACH(&all->list, node) {
         evb_group_send(evb_group_at(node));
         evb_group_renew_all(evb_group_at(node));

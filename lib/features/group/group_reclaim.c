@@ -36,6 +36,17 @@ void evb_takeover_tick(struct evb_group *group)
         evb_takeover_request(group);
 }
 
+/* After an outage, silent members get this long to reconnect. */
+static int64_t grace_period_ms(const struct evb_groups *all)
+{
+    return all->reclaim_ms + 2 * evb_redis_settings(all->redis)->backoff_max_ms;
+}
+
+void evb_takeover_align_ticks(struct evb_groups *all)
+{
+    all->takeover_at_ms = all->up_ms + grace_period_ms(all) % (all->reclaim_ms / 2);
+}
+
 void evb_takeover_cancel(struct evb_group *group)
 {
     group->takeover.state = EVB_TAKEOVER_IDLE;
@@ -258,11 +269,11 @@ bool evb_takeover_leave(struct evb_group *group, evb_ask_fn fn)
     return call_takeover(group, "", group->all->wire.consumer, 0, EVB_NEEDS_NOTHING, 0, fn);
 }
 
-/* After an outage, silent members get this long to reconnect. Time in which this process could not
- * reach Redis does not count. 0: it has been connected for that long, so no outage is the cause. */
+/* Time in which this process could not reach Redis does not count towards the grace period.
+ * 0: it has been connected for that long, so no outage is the cause. */
 static int64_t grace_ms(const struct evb_groups *all)
 {
-    int64_t period_ms = all->reclaim_ms + 2 * evb_redis_settings(all->redis)->backoff_max_ms;
+    int64_t period_ms = grace_period_ms(all);
     return evb_clock_mono_ms() - all->up_ms < period_ms ? period_ms + all->outage_ms : 0;
 }
 

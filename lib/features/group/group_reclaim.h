@@ -9,6 +9,8 @@ void evb_takeover_request(struct evb_group *group);
 void evb_takeover_request_first(struct evb_group *group);
 bool evb_takeover_blocks_reading(const struct evb_group *group);
 void evb_takeover_tick(struct evb_group *group); /* the periodic request */
+/* After an outage: one of the ticks then falls on the end of the grace period. */
+void evb_takeover_align_ticks(struct evb_groups *all);
 void evb_takeover_cancel(
     struct evb_group *group); /* the connection is lost, or the bus is closing */
 /* Removes this consumer from the group, unless it has pending entries. False: not sent. */
