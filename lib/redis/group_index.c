@@ -672,7 +672,10 @@ static void refuse(struct evb_grouped *grouped, const char *error)
 {
     char text[EVB_RIGHT_TEXT];
     if (evb_error_is(error, EVB_ERROR_RETRY)) {
-        snprintf(text, sizeof text, "the registry of groups cannot be read: %.200s", error);
+        if (strncmp(error, "LOADING", strlen("LOADING")) == 0)
+            snprintf(text, sizeof text, "Redis is loading its data");
+        else
+            snprintf(text, sizeof text, "the registry of groups cannot be read: %.200s", error);
         grouped->anew = true; /* with the next heartbeat */
         if (!grouped->known)
             grouped->hooks.failed(EVBUS_EAWAY, text, grouped->hooks.user);

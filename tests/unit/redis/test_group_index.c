@@ -92,7 +92,8 @@ static const struct {
     {"+OK\r\n", "malformed reply to HSCAN"},
     {"*2\r\n$1\r\n0\r\n*1\r\n$1\r\nc\r\n", "malformed reply to HSCAN"},
     {"*2\r\n$1\r\n0\r\n*2\r\n$1\r\nc\r\n:1\r\n", "malformed reply to HSCAN"},
-    {"-LOADING x\r\n", "the registry of groups cannot be read: LOADING x"},
+    {"-LOADING x\r\n", "Redis is loading its data"},
+    {"-MASTERDOWN x\r\n", "the registry of groups cannot be read: MASTERDOWN x"},
 };
 
 START_TEST(no_answer)
