@@ -219,7 +219,9 @@ static int drop_all(evbus_sub *sub, struct evb_node *gone)
 static void report_skipped(struct evb_claim_sub *claims, int64_t from_ms, int64_t to_ms)
 {
     static const char why[] = "the events are older than claims last, so they may have been "
-                              "handled: to prevent further gaps, raise claim.ttl in this service";
+                              "handled: to prevent further gaps, raise claim.ttl in this service; "
+                              "with from=, run the subscription with durable= first, or it "
+                              "handles these events again";
     evbus_sub *sub = claims->sub;
     const struct evb_server_clock *clock = &evb_redis_recovery(&claims->part->redis)->clock;
     bool is_owed =
