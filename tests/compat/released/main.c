@@ -313,6 +313,48 @@ START_TEST(leader)
 }
 END_TEST
 
+#define CHIEF "evbus:leader:{0}:chief"
+
+static bool was_polled(struct child *member)
+{
+    return strstr(tell(member, "marks lead 1"), "interval") != NULL;
+}
+
+/* The member handles the events `n` and `n` + 1, and releases the lease. */
+static void lead_briefly(struct child *member, int n, bool expects_poll)
+{
+    tell(member, "sub lead ok task.* leader=chief poll=1d when=always from=all");
+    for (int i = n; i <= n + 1; i++) {
+        tell(member, "publish task.a %d %d 0", i, i);
+        await(member, NULL, "lead", i, i);
+    }
+    for (struct wait w = wait_for(FAST_MS); expects_poll && !was_polled(member);)
+        ck_assert(wait_more(&w));
+    ck_assert_int_eq(was_polled(member), expects_poll);
+    tell(member, "unsub lead");
+    for (struct wait w = wait_for(FAST_MS); server_command(server, "HEXISTS " CHIEF " owner");)
+        ck_assert(wait_more(&w));
+}
+
+/* A release before 0.14.0 polls without storing the time, so the stored one may not be overdue. */
+START_TEST(leader_ignores_poll_times_from_before_an_older_leader)
+{
+    struct child m[2];
+    struct child *released = &m[0], *today = &m[1];
+    setup(m, 0);
+    lead_briefly(today, 1, false);
+    for (int round = 0; round < 2; round++) {
+        server_command(server, "EVAL %s 1 " CHIEF,
+                       "redis.call('HSET', KEYS[1], 'polled:task.*', "
+                       "redis.call('HGET', KEYS[1], 'fence') .. ' 1000 1000')");
+        if (round == 1)
+            lead_briefly(released, 5, false);
+        lead_briefly(today, 3 + 4 * round, round == 0);
+    }
+    teardown(m);
+}
+END_TEST
+
 START_TEST(request)
 {
     struct child m[2];
@@ -388,6 +430,8 @@ int main(int argc, char **argv)
     add(suite, "claim", claim);
     add(suite, "standby", standby_gets_nothing);
     add(suite, "leader", leader);
+    if (!release_is_at_least("0.14.0"))
+        suite_add(suite, "leader_polls", leader_ignores_poll_times_from_before_an_older_leader, 60);
     add(suite, "request", request);
     add(suite, "batch", batch);
     if (strcmp(release, "0.3.0") == 0) /* 0.4.0 holds fewer */

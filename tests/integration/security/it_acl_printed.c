@@ -218,7 +218,7 @@ static void release_key_and_claim_event(void)
 
 static int lead(void)
 {
-    return subscribe_with(bus, "task.run", "leader=l", handle_count);
+    return subscribe_with(bus, "task.run", "leader=l poll=1d when=always", handle_count);
 }
 
 /* With a lease of an hour, only an orderly hand-over lets the other bus lead. */
@@ -226,7 +226,7 @@ static void hand_over(void)
 {
     evbus_sub *first = sub;
     expect_next_event();
-    other_subscribes("task.run", "leader=l");
+    other_subscribes("task.run", "leader=l poll=1d when=always");
     bus_unsubscribe(first);
     EXPECT_SOON(evbus_sub_stat(sub, "leading") > 0);
     expect_next_event();
