@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
@@ -53,6 +54,39 @@ test('process.exit() does not wait for what a program waits for', async () => {
 
 test('an error that nobody handles ends a program', async () => {
   await assert.rejects(run(`bus.on('task', () => {}); throw new Error('a mistake')`), { code: 1 });
+});
+
+test('the event that crashes a durable subscription is found, and the tool passes only that one', async () => {
+  const [execute, socket] = [promisify(execFile), redis.settings['redis.path']];
+  const program = `
+    import { writeSync } from 'node:fs';
+    bus.on('sum', ({ data }) => {
+      if (data === 30) process.kill(process.pid, 'SIGKILL');
+      writeSync(1, data + ' ');
+      if (data === 60) setImmediate(() => bus.close());
+    }, { durable: 'totals', from: 'all' });`;
+  const handled = new Set();
+  async function restart() {
+    const { stdout } = await run(program).catch((error) => error);
+    for (const number of stdout.match(/\d+/g) ?? []) handled.add(Number(number));
+    await execute('redis-cli', ['-s', socket, 'HSET', 'evbus:durable:{0}:totals', 'until', '1']); // ends the lease
+  }
+
+  const bus = new Bus(redis.settings);
+  await bus.connected();
+  const numbers = Array.from({ length: 60 }, (_, i) => i + 1);
+  for (const number of numbers) bus.publish('sum', number);
+  await bus.flush();
+  for (let runs = 0; !((await bus.durables())[0]?.crashes >= 3); runs++) {
+    assert.ok(runs < 10, 'the crashes are not reported');
+    await restart();
+  }
+  const tool = process.env.EVBUS_LIBRARY ? join(dirname(process.env.EVBUS_LIBRARY), 'evbus') : 'evbus';
+  const { stdout } = await execute(tool, ['-s', socket, 'durables', 'move', '-W', '1m', '--yes', 'totals', 'next']);
+  assert.match(stdout, / 30\n$/);
+  await restart();
+  assert.deepEqual(handled, new Set(numbers.filter((number) => number !== 30)));
+  await bus.close();
 });
 
 test('ignoring EVBUS_REDIS_URL is warned of, without showing the URL', async () => {

@@ -60,6 +60,7 @@ static void advise(const struct cli *cli, const json_t *rows, bool leaders)
     output_flush();
     for (size_t i = 0; i < json_array_size(rows); i++) {
         const json_t *row = json_array_get(rows, i);
+        move_advise(cli, row);
         if (field_is_true(row, "trimmed"))
             cli_note(cli, "%s: the history was trimmed past its checkpoint, so it may miss events",
                      field_text(row, "name", "-"));

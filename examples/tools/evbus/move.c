@@ -257,6 +257,11 @@ static const char *quote(const char *text, char out[QUOTED_ROOM])
     return out;
 }
 
+static const char *end_of_flags(const char *name, const char *pattern)
+{
+    return *name == '-' || *pattern == '-' ? "-- " : "";
+}
+
 static int apply(const struct move *move, const json_t *row)
 {
     const char *pattern = field_text(row, "pattern", ""), *at = field_text(row, "position", "");
@@ -265,7 +270,7 @@ static int apply(const struct move *move, const json_t *row)
                            field_text(row, "to", ""), move->holder_ms) < 0)
         return cli_fail();
     cli_note(move->search.cli, "moved; to undo: evbus %s move %s%s %s %s", move->command->name,
-             *move->name == '-' || *pattern == '-' ? "-- " : "", quote(move->name, quoted[0]), at,
+             end_of_flags(move->name, pattern), quote(move->name, quoted[0]), at,
              quote(pattern, quoted[1]));
     return CLI_OK;
 }
@@ -281,4 +286,19 @@ int move_checkpoints(const struct move *move, json_t *rows)
     for (size_t i = 0; status == CLI_OK && i < json_array_size(rows); i++)
         status = apply(move, json_array_get(rows, i));
     return status;
+}
+
+/* The third process has died although it handled one event at a time. */
+void move_advise(const struct cli *cli, const json_t *row)
+{
+    const char *kind = field_text(row, "kind", ""), *name = field_text(row, "name", "");
+    const char *pattern = strcmp(kind, "leader") == 0 ? field_text(row, "pattern", "") : "";
+    char quoted[2][QUOTED_ROOM];
+    if (field_number(row, "crashes") < 3 || field_number(row, "lag_events") == 0)
+        return;
+    cli_note(cli,
+             "%s: %lld processes in a row have died at its checkpoint; to see the event that "
+             "follows: evbus %ss move %s%s next%s%s",
+             name, field_number(row, "crashes"), kind, end_of_flags(name, pattern),
+             quote(name, quoted[0]), *pattern ? " " : "", quote(pattern, quoted[1]));
 }

@@ -15,5 +15,7 @@ struct move {
 /* `rows` are the objects of evbus_durables_json() of the command's kind, and are changed. Returns
  * the exit status. */
 int move_checkpoints(const struct move *move, json_t *rows);
+/* Reports the crashes at a listed checkpoint, if they point to the next event. */
+void move_advise(const struct cli *cli, const json_t *row);
 
 #endif

@@ -34,7 +34,7 @@ struct row {                    /* one checkpoint; a leader has one for each sub
     struct evb_partition *part; /* borrowed: of its key until that is read, then of its types */
     bool read;                  /* its key exists and has been read */
     char holder[EVB_NODE_LENGTH + 1];
-    int64_t now_ms, idle_ms, fence;
+    int64_t now_ms, idle_ms, fence, crashes;
     char pattern[EVB_TYPE_MAX + sizeof "glob:"]; /* "": unknown */
     char epoch[EVB_EPOCH_TEXT];
     struct evb_position at;
@@ -248,6 +248,7 @@ static int take_holder(struct durables *all, const struct evb_reply *reply)
         row->now_ms = holder.now_ms;
         row->idle_ms = holder.idle_ms;
         row->fence = holder.fence;
+        row->crashes = holder.checkpoints[i]->item[2]->integer;
         take_checkpoint(row, holder.checkpoints[i]->item[0], holder.checkpoints[i]->item[1]->text);
     }
     return rc;
@@ -377,6 +378,8 @@ static void write_row(struct evb_buf *out, const void *memory)
     evb_json_integer(out, "lag_events", only_others ? 0 : row->lag_events);
     evb_json_integer(out, "lag_ms", only_others ? 0 : row->lag_ms);
     evb_json_bool(out, "trimmed", row->trimmed);
+    if (row->crashes > 1)
+        evb_json_integer(out, "crashes", row->crashes);
     if (strcmp(row->kind, "leader") == 0)
         evb_json_integer(out, "fence", row->fence);
     evb_buf_char(out, '}');

@@ -39,7 +39,7 @@ int evb_holder_read(const struct evb_reply *reply, struct evb_holder *out)
     *out = (struct evb_holder){0};
     if (evb_reply_fits(reply, "[]"))
         return 0;
-    if (!evb_reply_fits(reply, "[::$:[$$]*[$$]]"))
+    if (!evb_reply_fits(reply, "[::$:[$$:]*[$$:]]"))
         return evb_admin_malformed("a lease");
     out->now_ms = reply->item[NOW]->integer;
     out->idle_ms = reply->item[IDLE]->integer;

@@ -13,8 +13,9 @@ struct evb_holder { /* borrowed from the reply */
     int64_t idle_ms;
     char node[EVB_NODE_LENGTH + 1]; /* "": the lease has ended */
     int64_t fence;
-    size_t count;                         /* of checkpoints; 0: there is no such key */
-    struct evb_reply *const *checkpoints; /* each {pattern or "", "position epoch" or ""} */
+    size_t count; /* of checkpoints; 0: there is no such key */
+    struct evb_reply *const
+        *checkpoints; /* each {pattern or "", "position epoch" or "", crashes} */
 };
 
 /* Copies an argument of a public function. False: it is NULL, empty or too long. Any thread. */

@@ -19,6 +19,7 @@
 #include "features/lease/lease.h"
 #include "features/lease/name_lease.h"
 #include "features/replay/replay.h"
+#include "features/replay/replay_careful.h"
 #include "features/replay/replay_final.h"
 #include "local/retrier.h"
 #include "redis/shard/access.h"
@@ -220,7 +221,7 @@ static void refuse(struct evb_durable *durable, int level, const char *why, int6
 }
 
 /* The replies of save_checkpoint.lua to the holder, and to any other caller. */
-enum { IS_HELD, PLACE, EPOCH, POLICY, SKIP };
+enum { IS_HELD, PLACE, EPOCH, POLICY, SKIP, CRASHES };
 enum { OWNER = 1, LEFT_MS };
 
 static void hold(struct evb_durable *durable, const struct evb_reply *reply)
@@ -237,6 +238,8 @@ static void hold(struct evb_durable *durable, const struct evb_reply *reply)
     evb_timer_within(&durable->timer, lease_ms(durable) / 3);
     if (!placed)
         evb_replay_note_no_checkpoint(durable->sub, reply->item[PLACE]->text);
+    evb_careful_note_lease(durable->sub,
+                           reply->count > CRASHES ? reply->item[CRASHES]->integer : 0);
     evb_progress_resume(durable->progress, placed ? &saved : NULL);
     if (paused || !placed)
         evb_bus_progress(bus_of(durable));
@@ -283,7 +286,7 @@ static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_durable *durable = user;
     bool error = reply && reply->kind == EVB_REPLY_ERROR;
-    bool is_held = evb_reply_fits(reply, "[:$$$$]") && reply->item[IS_HELD]->integer == 1;
+    bool is_held = evb_reply_fits(reply, "[:$$$$|:]") && reply->item[IS_HELD]->integer == 1;
     bool is_taken = evb_reply_fits(reply, "[:$$]") && reply->item[IS_HELD]->integer == 0;
     const struct evb_durable *twin = is_taken ? find_twin(durable, reply->item[OWNER]->text) : NULL;
     char why[200];
@@ -297,7 +300,7 @@ static void on_answer(const struct evb_reply *reply, void *user)
         return; /* on_link_down() follows */
     } else if (evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
         ask_again(durable, reply->text);
-    } else if (!evb_reply_fits(reply, "[:$$|$$]")) {
+    } else if (!evb_reply_fits(reply, "[:$$|$$:]")) {
         const char *refusal = error ? reply->text : "malformed reply of the script";
         refuse(durable, EVBUS_LOG_WARNING, refusal, lease_ms(durable));
     } else if (is_held) {
@@ -390,7 +393,7 @@ static void look_at(struct evb_durable *durable, bool due)
     } else if (!is_ready(durable) || durable->leaving ||
                (durable->state == EVB_DURABLE_OPEN && has_predecessor(durable))) {
         return;
-    } else if (durable->state == EVB_DURABLE_OPEN ||
+    } else if (durable->state == EVB_DURABLE_OPEN || evb_careful_awaits_save(durable->sub) ||
                (due && (durable->state != EVB_DURABLE_ASKED || durable->asked == 0))) {
         ask(durable, false);
     } else if (holds(durable) && evb_progress_has_checkpoint(durable->progress)) {

@@ -18,6 +18,7 @@
 #include "features/lease/lease.h"
 #include "features/poll.h"
 #include "features/replay/replay.h"
+#include "features/replay/replay_careful.h"
 #include "local/call.h"
 #include "local/follow_up.h"
 #include "local/shortage.h"
@@ -398,6 +399,7 @@ static bool place(struct evb_lease_member *member, char *out, size_t room)
     char text[EVB_POSITION_TEXT];
     if (!leader->progress || !evb_progress_checkpoint(leader->progress, &handled))
         return false;
+    evb_careful_await_reply(member->sub); /* with sharding, the history can be on another master */
     evb_position_write(handled, text);
     snprintf(out, room, "%s %s", text, evb_redis_stream(&leader->part->redis)->facts.epoch);
     return true;

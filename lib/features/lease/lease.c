@@ -11,6 +11,7 @@
 #include "bus/recover.h"
 #include "features/lease/name_lease.h"
 #include "features/poll.h"
+#include "features/replay/replay_careful.h"
 #include "features/replay/replay_final.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
@@ -218,11 +219,12 @@ static bool drop_ended(struct evb_lease *lease)
     return wants_word;
 }
 
-static bool has_unsaved_poll(const struct evb_lease *lease)
+static bool must_save_now(const struct evb_lease *lease)
 {
     EVB_LIST_EACH(&lease->members, node) {
         const struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
-        if (member->leads && evb_poll_is_unsaved(member->sub))
+        if (member->leads &&
+            (evb_poll_is_unsaved(member->sub) || evb_careful_awaits_save(member->sub)))
             return true;
     }
     return false;
@@ -239,7 +241,7 @@ static void lease_look_at(struct evb_lease *lease, bool due)
     if (!evb_lease_is_ready(lease) || lease->leaving || lease->asked)
         return;
     if (lease->state == EVB_LEASE_LEADS) {
-        if (due || wants_word || has_unsaved_poll(lease))
+        if (due || wants_word || must_save_now(lease))
             evb_lease_question(lease, false);
     } else if (due || lease->state == EVB_LEASE_OPEN) {
         if (may_lead(lease))
@@ -656,6 +658,7 @@ static void hold(struct evb_lease *lease, const struct evb_lease_answer *answer,
         struct evb_lease_member *member = evb_container(node, struct evb_lease_member, node);
         if (member->asked < 0)
             continue;
+        evb_careful_note_lease(member->sub, answer->crashes);
         const char *times = answer->polls ? answer->polls[member->asked]->text : "";
         bool inherits = anew || !member->leads;
         if (inherits)

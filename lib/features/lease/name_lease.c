@@ -15,11 +15,14 @@ bool evb_lease_read(const struct evb_reply *reply, size_t place_count,
         answer->left_ms = reply->item[LEFT_MS]->integer;
         return answer->left_ms >= 0;
     }
-    if (!evb_reply_fits(reply, "[:::$$*$]"))
+    struct evb_reply texts = *reply; /* without the count of crashes */
+    if (texts.count > HEAD && evb_reply_fits(reply->item[texts.count - 1], ":"))
+        answer->crashes = reply->item[--texts.count]->integer;
+    if (!evb_reply_fits(&texts, "[:::$$*$]"))
         return false;
-    if (reply->count == HEAD + 2 * place_count)
+    if (texts.count == HEAD + 2 * place_count)
         answer->polls = reply->item + HEAD + place_count;
-    else if (reply->count != HEAD + place_count)
+    else if (texts.count != HEAD + place_count)
         return false;
     int64_t outcome = reply->item[OUTCOME]->integer;
     if (reply->item[POLICY]->length > 0)

@@ -20,6 +20,7 @@ struct evb_lease_answer {
     const char *holder; /* OTHERS: "" if nobody holds it; lives as long as the reply */
     const char *policy; /* GAINED: the maxmemory-policy if Redis may evict keys, or NULL */
     const char *skip;   /* GOES_ON: the id of an event to skip (skip_event.lua), or NULL */
+    int64_t crashes;    /* not OTHERS: the highest new count of crashes.lua, or 0 */
     int64_t left_ms;    /* OTHERS: until it may be asked for again */
     struct evb_reply *const *places; /* not OTHERS: the checkpoints, each "" if it is not known */
     struct evb_reply *const *polls;  /* the times of polls for each checkpoint, or NULL */

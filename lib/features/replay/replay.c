@@ -13,6 +13,7 @@
 #include "features/claim/claim_event.h"
 #include "features/dropped/drop_gap.h"
 #include "features/replay/caught_up.h"
+#include "features/replay/replay_careful.h"
 #include "features/replay/replay_final.h"
 #include "features/replay/replay_lag.h"
 #include "features/replay/replay_recovery.h"
@@ -91,6 +92,8 @@ static bool deliver(evbus_event *event, void *user)
         evb_sub_deliver(sub, event, to->how & ~(unsigned)EVB_GIVEN, to->thread);
         return true;
     }
+    if (replay->holder && !evb_careful_admits(replay))
+        return false;
     evbus_event *view = replay->holder ? view_for(replay, event) : event;
     int64_t dropped = atomic_load(&sub->dropped);
     bool taken = view && (to->thread ? evb_sub_offer(sub, view, to->how, to->thread)
@@ -278,6 +281,7 @@ static int64_t room(void *user)
     struct evb_progress *progress = &replay->progress;
     if (evb_progress_is_too_far(progress))
         events = 0;
+    events = evb_careful_room(replay, events);
     if (progress->checkpoints && progress->state == EVB_PROGRESS_ROLLED_BACK)
         return EVB_READER_PAGE_LEAST;
     return events == 0 && progress->checkpoints && !progress->confirmed ? 1 : events;

@@ -37,16 +37,21 @@ struct evb_replay {
     const struct evb_replay_holder *holder; /* fixed after init; NULL: no checkpoint */
     bool planned;                           /* fixed after init; starts in the history, not live */
     bool lags;                              /* the lag was reported with evb_sub_lag() */
-    bool awaits_time;   /* from=AGE: waits for the barrier that gives the server's time */
-    bool starts_live;   /* resumable from now without a readable history; not a gap */
-    bool may_expire;    /* expired=quiet, until the subscription has first caught up */
-    bool discarded;     /* first replay only: the closing bus has discarded an event */
-    bool polls;         /* the channel is refused at maxmemory, so the history is polled */
-    bool blind;         /* no history to resume from: live events are delivered untracked */
-    bool has_sought;    /* it has begun to read the history at least once */
-    bool has_read_all;  /* without a checkpoint: it has reached the end of the history once */
-    bool evicted;       /* Redis has evicted the checkpoint, */
-    int64_t evicted_ms; /* which had reached at least this server time */
+    bool awaits_time;     /* from=AGE: waits for the barrier that gives the server's time */
+    bool starts_live;     /* resumable from now without a readable history; not a gap */
+    bool may_expire;      /* expired=quiet, until the subscription has first caught up */
+    bool discarded;       /* first replay only: the closing bus has discarded an event */
+    bool polls;           /* the channel is refused at maxmemory, so the history is polled */
+    bool blind;           /* no history to resume from: live events are delivered untracked */
+    bool has_sought;      /* it has begun to read the history at least once */
+    bool has_read_all;    /* without a checkpoint: it has reached the end of the history once */
+    bool evicted;         /* Redis has evicted the checkpoint, */
+    int64_t evicted_ms;   /* which had reached at least this server time */
+    struct {              /* see replay_careful.h */
+        int64_t until_ms; /* monotonic; 0: it is not careful */
+        int64_t unlogged_crashes;
+        bool awaits_reply;
+    } careful;
     struct evb_progress progress;
     struct evb_reader reader;
     struct evb_final_read *final; /* owned; NULL: it has not begun */

@@ -3,7 +3,7 @@
 -- KEYS   the key; for "delete" also the hash of witness.lua
 -- ARGV   "read", "list" or "delete"
 -- reply  {} if there is no such key; or {now (ms), time unused (ms), owner or "" (its lease has ended),
---        fencing token or 0, {pattern or "", "position epoch" or ""}...}
+--        fencing token or 0, {pattern or "", "position epoch" or "", the count of crashes.lua}...}
 --
 -- "delete" replies as "read" does, and deletes the key unless the reply names an owner. "list" replies {} for a
 -- key that is no longer listed (lifetime.lua). Of a deleted leader, the fencing token stays in an unlisted key.
@@ -11,6 +11,7 @@
 --@include includes/clock.lua
 --@include lease/includes/lifetime.lua
 --@include lease/includes/lease_fields.lua
+--@include lease/includes/crashes.lua
 local key = KEYS[1]
 local known, refusal = read_fields(key)
 if not known then return refusal end
@@ -28,10 +29,13 @@ if ARGV[1] == 'list' and not is_listed then return {} end
 local reply = {now, unused, owner, tonumber(known.fence or '') or 0}
 for field, place in pairs(known) do
   local pattern = pattern_of(field)
-  if pattern then reply[#reply + 1] = {pattern, place} end
+  if pattern then
+    reply[#reply + 1] = {pattern, place, crashes_at(known[string.gsub(field, '^place', 'crashed')], place)}
+  end
 end
 if #reply == 4 then
-  reply[5] = {known.pattern or '', known.place and known.place .. ' ' .. (known.epoch or '') or ''}
+  local place = known.place and known.place .. ' ' .. (known.epoch or '') or ''
+  reply[5] = {known.pattern or '', place, crashes_at(known.crashed, place)}
 end
 if ARGV[1] ~= 'delete' or owner ~= '' then return reply end
 if known.fence then

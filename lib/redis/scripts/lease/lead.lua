@@ -8,7 +8,7 @@
 -- reply  {1 (still the holder) or 2 (the new holder), fencing token, how long ago the previous holder renewed it
 --        (ms; 0: unknown), for a new holder the result of eviction.lua or "", the id of an event to skip
 --        (skip_event.lua) or "", checkpoints (if missing, see witness.lua)..., if the leader's name has
---        polls, their times for each checkpoint (polls.lua)...};
+--        polls, their times for each checkpoint (polls.lua)..., the highest new count of crashes.lua if it exceeds 1};
 --        or {0, the holder or "", its token, ms to wait}
 --
 -- The token outlives the lease, so that it keeps increasing. After a flush, it is rebuilt from the clock and the
@@ -25,7 +25,7 @@ local lease, candidates, witnesses = KEYS[1], KEYS[2], KEYS[3]
 local me, mode, length, key_ttl = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
 allow_oom(lease)
-local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed', 'skip', 'released', 'polls')
+local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed', 'skip', 'released', 'polls', 'successor')
 local holder, left, existed = row[1], tonumber(row[2] or '0') - now, row[3]
 local token, renewed_ago = tonumber(row[3] or '0'), now - tonumber(row[4] or now)
 local OUTCOME, POLICY, SKIP = 1, 4, 5 -- in the reply to a holder
@@ -113,6 +113,26 @@ local is_released = existed and not holder and row[6] == whole(token) -- so no h
 if mode == 'look' and holder ~= me and not is_released then return wait_as_candidate('', length) end
 if mode == 'careful' and (rolled_back or not existed) then return wait_as_candidate('', length) end
 local reply = hold_or_release()
+if reply[OUTCOME] == 2 or mode == 'leave' or row[8] == me then
+  --@include lease/includes/crashes.lua
+  -- `successor` has taken over after a crash. It also counts for subscriptions that join after its election.
+  local follows_crash = mode ~= 'leave' and (reply[OUTCOME] == 1 or is_crash(holder))
+  local most = 0
+  for i = 8, #ARGV, 3 do
+    local field = 'crashed:' .. ARGV[i]
+    if follows_crash then
+      most = math.max(most, count_crash(lease, field, redis.call('HGET', lease, 'place:' .. ARGV[i]), me))
+    else
+      forget_crashes(lease, field)
+    end
+  end
+  if not follows_crash then
+    forget_crashes(lease, 'successor')
+  elseif row[8] ~= me then
+    redis.call('HSET', lease, 'successor', me)
+  end
+  if most > 1 then reply[#reply + 1] = most end
+end
 if row[5] and reply[OUTCOME] == 1 then
   --@include lease/includes/skip_request.lua
   local state, id = read_skip_request(row[5])

@@ -4,7 +4,7 @@
 -- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay" or "leave", lease (ms), how long the key is listed
 --        (ms), the pattern (only control_lease.lua reads it)
 -- reply  {1, checkpoint or the result of witness.lua, epoch or "", for a new owner the result of eviction.lua or "",
---        the id of an event to skip (skip_event.lua) or ""};
+--        the id of an event to skip (skip_event.lua) or "", for a new owner after a crash the count of crashes.lua};
 --        or {0, owner, ms left} if another owner has the lease
 --
 -- The field `length` includes the `until` that it belongs to, because older processes renew without updating it.
@@ -57,4 +57,13 @@ if known[6] and not is_new_owner then
   local state, id = read_skip_request(known[6])
   if state == 'asked' then skip = id end
 end
-return {1, place, epoch, is_new_owner and policy or '', skip}
+local reply = {1, place, epoch, is_new_owner and policy or '', skip}
+if is_new_owner or ARGV[4] == 'leave' then
+  --@include lease/includes/crashes.lua
+  if ARGV[4] ~= 'leave' and is_crash(known[1]) then
+    reply[#reply + 1] = count_crash(key, 'crashed', place, owner)
+  else
+    forget_crashes(key, 'crashed')
+  end
+end
+return reply

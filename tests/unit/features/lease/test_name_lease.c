@@ -194,6 +194,7 @@ START_TEST(poll_times_pass_on_unless_an_older_process_has_led)
             "86400000", "0", "inbox", "gone", NULL);
     for (int term = 0; term < 2; term++) {
         expire_lease();
+        server_command(server, "HDEL lease crashed:t.*"); /* keeps the count out of the reply */
         const char *reply = with_polls(term ? "d" : "c", "take", "900 900"); /* not saved */
         ck_assert_str_eq(strstr(reply, " 5-5 e"), _i ? " 5-5 e }" : " 5-5 e 200 100}");
     }

@@ -1,0 +1,69 @@
+/* replay_careful.c - see replay_careful.h. */
+#include "features/replay/replay_careful.h"
+#include "base/clock.h"
+
+enum { CRASHES_LEAST = 2 };  /* a single kill usually has another cause */
+enum { CAREFUL_MS = 10000 }; /* a program may wait for several events before it completes any */
+
+static bool is_careful(const struct evb_replay *replay)
+{
+    return replay->careful.until_ms && evb_clock_mono_ms() < replay->careful.until_ms &&
+           !evb_progress_is_live(&replay->progress);
+}
+
+static bool is_saved(struct evb_replay *replay)
+{
+    return !evb_progress_is_unsaved(&replay->progress) && !replay->careful.awaits_reply;
+}
+
+void evb_careful_note_lease(const evbus_sub *sub, int64_t crashes)
+{
+    struct evb_replay *replay = evb_replay_of(sub);
+    if (!replay || !replay->holder)
+        return;
+    replay->careful.awaits_reply = false;
+    if (crashes >= CRASHES_LEAST) {
+        replay->careful.until_ms = evb_clock_mono_ms() + CAREFUL_MS;
+        replay->careful.unlogged_crashes = crashes;
+    }
+    if (!replay->careful.until_ms)
+        return;
+
+    if (crashes < CRASHES_LEAST && !is_careful(replay))
+        replay->careful.until_ms = 0;
+    evb_bus_progress(sub->keeper); /* the reader may be waiting for this reply, or for the end */
+}
+
+bool evb_careful_awaits_save(const evbus_sub *sub)
+{
+    struct evb_replay *replay = evb_replay_of(sub);
+    return replay && is_careful(replay) && evb_progress_has_checkpoint(&replay->progress) &&
+           evb_progress_is_unsaved(&replay->progress);
+}
+
+void evb_careful_await_reply(const evbus_sub *sub)
+{
+    evb_replay_of(sub)->careful.awaits_reply = true;
+}
+
+int64_t evb_careful_room(struct evb_replay *replay, int64_t events)
+{
+    if (events <= 0 || !is_careful(replay))
+        return events;
+    return evb_progress_count_pending(&replay->progress) == 0 && is_saved(replay) ? 1 : 0;
+}
+
+/* Logs only now, because crashes without a backlog have nothing to do with an event. */
+bool evb_careful_admits(struct evb_replay *replay)
+{
+    if (!is_careful(replay))
+        return true;
+    if (replay->careful.unlogged_crashes)
+        evb_log(&((struct evbus *)replay->sub->keeper)->log, EVBUS_LOG_WARNING,
+                "%s: %lld processes in a row have died at this checkpoint, so the first events are "
+                "handled one at a time; if one of them is the cause, evbus durables or evbus "
+                "leaders will report it",
+                replay->sub->entry->pattern, (long long)replay->careful.unlogged_crashes);
+    replay->careful.unlogged_crashes = 0;
+    return evb_progress_count_pending(&replay->progress) <= 1 && is_saved(replay);
+}
