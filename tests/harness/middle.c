@@ -265,6 +265,8 @@ static bool from_server(const struct middle *middle, struct pair *pair)
 {
     unsigned char bytes[PART];
     ssize_t n = recv(pair->server, bytes, sizeof bytes, MSG_DONTWAIT);
+    if (pair->act.pause_to_bus_us)
+        nap_us(pair->act.pause_to_bus_us);
     if (n <= 0 || pair->swallows)
         return n > 0;
     if (pair->mute)

@@ -38,6 +38,7 @@ struct middle_act { /* what becomes of a connection, from its beginning on */
     bool forget;                /* keeps none of what it gets */
     bool drip;                  /* every byte to the bus in a write of its own */
     int pause_us;               /* after each 16 KiB from the bus, or less: a slow link */
+    int pause_to_bus_us;        /* the same in the other direction */
 };
 
 struct middle;

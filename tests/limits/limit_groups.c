@@ -1,4 +1,5 @@
 /* limit_groups.c - how long failed and waiting jobs last, on memory:// and in simulated time. */
+#include "base/clock.h"
 #include "harness/bus.h"
 #include "harness/must.h"
 #include "harness/soon.h"
@@ -6,6 +7,7 @@
 #include "harness/until.h"
 #include "limits/scenario.h"
 #include <evbus_test.h>
+#include <string.h>
 
 #define URL "memory://limits"
 
@@ -25,12 +27,18 @@ static int fail_until_repaired(evbus_sub *sub, evbus_event *job, void *tally)
     return is_repaired ? tally_handle(sub, job, tally) : -1;
 }
 
-static int keep_letter(evbus_sub *sub, evbus_event *letter, void *user)
+static int keep_event(evbus_sub *sub, evbus_event *event, void *user)
 {
     evbus_event **kept = user;
     (void)sub;
-    *kept = evbus_event_ref(letter);
+    *kept = evbus_event_ref(event);
     return 0;
+}
+
+static int keep_job(evbus_sub *sub, evbus_event *job, void *user)
+{
+    keep_event(sub, job, user);
+    return EVBUS_LATER;
 }
 
 START_TEST(job_fails)
@@ -39,7 +47,7 @@ START_TEST(job_fails)
     evbus_event *letter = NULL;
     evbus *bus = open_bus(URL, NULL);
     struct source source = {.bus = bus, .type = "job", .bytes = SMALL};
-    must_subscribe(bus, "job.dead", NULL, keep_letter, &letter);
+    must_subscribe(bus, "job.dead", NULL, keep_event, &letter);
     must_subscribe(bus, "job", "group=g", fail_until_repaired, &tally);
 
     source_publish(&source, 1);
@@ -57,6 +65,43 @@ START_TEST(job_fails)
     tally_expect(&tally, 1);
     evbus_event_unref(letter);
     bus_end(bus);
+}
+END_TEST
+
+/* For Redis, a worker whose link stays cut has crashed. The outage ends two seconds later each time,
+ * because the survivor searches for such workers periodically. */
+START_TEST(worker_crashes_before_an_outage)
+{
+    struct tally tally = {.handler_us = HANDLER_US};
+    evbus_event *job = NULL;
+    evbus_test *redis = evbus_test_start();
+    ck_assert_ptr_nonnull(redis);
+    struct link link = {.act.path = evbus_test_url(redis) + strlen("unix://")};
+    link_start(&link);
+    evbus *victim = open_bus(link.url, "reconnect.max.retries=1");
+    evbus *survivor = open_bus(evbus_test_url(redis), NULL);
+    must_subscribe(victim, "job", "group=g", keep_job, &job);
+    source_publish_flushed(&(struct source){survivor, "job", .bytes = SMALL}, 1);
+    expect_stat(victim, "group_deliveries", 1, SOON);
+    must_subscribe(survivor, "job", "group=g", tally_handle, &tally);
+
+    link_cut(&link);
+    must(evbus_test_advance(redis, 10 * SECOND) == 0);
+    evbus_test_set(redis, EVBUS_TEST_AWAY);
+    must(evbus_test_advance(redis, (10 + 2 * _i) * SECOND) == 0);
+    evbus_test_set(redis, EVBUS_TEST_SERVES);
+    int64_t deadline_ms = evb_clock_mono_ms() + TAKEOVER;
+    while (!tally.handled) {
+        ck_assert_int_lt(evb_clock_mono_ms(), deadline_ms);
+        must(evbus_test_advance(redis, SECOND) == 0);
+    }
+
+    evbus_event_unref(job);
+    evbus_close(victim, 0);
+    bus_end(victim);
+    bus_end(survivor);
+    middle_free(link.middle);
+    evbus_test_stop(redis);
 }
 END_TEST
 
@@ -86,6 +131,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("limits of groups");
     suite_add(suite, NULL, job_fails, CASE_SECONDS);
+    suite_add_loop(suite, NULL, worker_crashes_before_an_outage, CASE_SECONDS, 15);
     suite_add(suite, NULL, all_workers_are_stopped, CASE_SECONDS);
     return suite_run(suite, argc, argv);
 }

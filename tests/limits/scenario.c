@@ -61,6 +61,25 @@ void source_publish_flushed(struct source *source, int count)
     }
 }
 
+void link_start(struct link *link)
+{
+    link->act.forget = true;
+    link->middle = middle_start();
+    snprintf(link->url, sizeof link->url, "redis://127.0.0.1:%d", middle_port(link->middle));
+    link_restore(link);
+}
+
+void link_cut(struct link *link)
+{
+    static const struct middle_act closed = {.kind = MIDDLE_ANSWER, .says = "", .forget = true};
+    middle_become(link->middle, &closed, NULL);
+}
+
+void link_restore(struct link *link)
+{
+    middle_become(link->middle, &link->act, NULL);
+}
+
 int number_of_event(const evbus_event *event)
 {
     return atoi(evbus_event_field(event, "number"));

@@ -1,9 +1,10 @@
 /*
  * scenario.h - what the cases of check-limits share: buses with the default settings, numbered
- * events, and a slow handler that records them. Failures end the test.
+ * events, a slow handler that records them, and a link that can be cut. Failures end the test.
  */
 #ifndef LIMITS_SCENARIO_H
 #define LIMITS_SCENARIO_H
+#include "harness/middle.h"
 #include <evbus.h>
 #include <stdatomic.h>
 #include <stdint.h>
@@ -13,6 +14,7 @@
 enum { SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, DAY = 24 * HOUR };
 enum { MIB = 1024 * 1024, SMALL = 128, LARGE = 16 * 1024 }; /* bytes; of an event's data */
 enum { HANDLER_US = 1000, CASE_SECONDS = 600, SOURCES = 4 };
+enum { OUTBOX_AGE = MINUTE, OUTBOX_SMALL_EVENTS = 60000, TAKEOVER = 90 * SECOND };
 
 /* A series of events, numbered from 0. */
 struct source {
@@ -32,6 +34,13 @@ struct tally {
     int next[SOURCES];
 };
 
+/* The network between some buses and Redis. */
+struct link {
+    struct middle_act act; /* set its path, and any pauses */
+    struct middle *middle;
+    char url[40];
+};
+
 extern atomic_int gap_count; /* of all buses of open_bus() */
 
 /* Unlike the buses of harness/bus.h, it has the default timeouts. `settings` may be NULL. Its log
@@ -43,6 +52,10 @@ void source_publish(struct source *source, int count);
 void source_publish_during(struct source *source, int count, int ms);
 /* As fast as Redis accepts them. It flushes before the outbox is full. */
 void source_publish_flushed(struct source *source, int count);
+
+void link_start(struct link *link);
+void link_cut(struct link *link); /* closes its connections, and all new ones */
+void link_restore(struct link *link);
 
 int number_of_event(const evbus_event *event);
 /* A handler whose `user` is a tally. On average, it takes `handler_us`. */

@@ -1,0 +1,146 @@
+/* limit_publisher.c - the limits of the outbox, in real time. */
+#include "harness/bus.h"
+#include "harness/must.h"
+#include "harness/process.h"
+#include "harness/soon.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include "limits/scenario.h"
+#include <stdio.h>
+
+enum { OUTBOX_EVENTS = 100000, OUTBOX_BYTES = 64 * MIB, QUEUE_BYTES = 64 * MIB };
+
+static struct server *server;
+static struct link uplink; /* the publisher's; the subscriber connects directly */
+static evbus *subscriber;
+static struct source source = {.type = "price.changed", .bytes = SMALL};
+static struct tally tally = {.handler_us = HANDLER_US};
+
+static void start(const char *settings)
+{
+    server = server_start(NULL);
+    subscriber = open_bus(server->url, NULL);
+    must_subscribe(subscriber, "price.*", NULL, tally_handle, &tally);
+    uplink.act.path = server->socket;
+    link_start(&uplink);
+    source.bus = open_bus(uplink.url, settings);
+    expect_connected(source.bus, SOON);
+}
+
+static void end(void)
+{
+    bus_end(source.bus);
+    bus_end(subscriber);
+    middle_free(uplink.middle);
+    server_free(server);
+}
+
+static void survive_outage(int count)
+{
+    link_cut(&uplink);
+    source_publish_during(&source, count, NEAR(OUTBOX_AGE));
+    printf("figure: %d events take %lld bytes in the outbox\n", count,
+           (long long)evbus_stat(source.bus, "outbox_bytes"));
+    link_restore(&uplink);
+    tally_expect(&tally, count);
+}
+
+START_TEST(cannot_reach_redis)
+{
+    start(NULL);
+    survive_outage(NEAR(OUTBOX_SMALL_EVENTS));
+    end();
+}
+END_TEST
+
+START_TEST(cannot_reach_redis_with_large_events)
+{
+    source.bytes = LARGE;
+    start(NULL);
+    survive_outage(NEAR(OUTBOX_BYTES) / LARGE);
+    end();
+}
+END_TEST
+
+/* With the default outbox.bytes, outbox.events is out of reach. */
+START_TEST(cannot_reach_redis_with_more_bytes)
+{
+    start("outbox.bytes=1GiB");
+    survive_outage(NEAR(OUTBOX_EVENTS));
+    end();
+}
+END_TEST
+
+/* The link takes most of outbox.age to carry the burst. */
+START_TEST(is_faster_than_a_slow_link)
+{
+    uplink.act.pause_us = 25000; /* 5 Mbit/s */
+    start(NULL);
+    int64_t start_us = now_us();
+    source_publish(&source, NEAR(OUTBOX_SMALL_EVENTS));
+    must(evbus_flush(source.bus, -1) == 0);
+    printf("figure: the link took %lld ms\n", (long long)(now_us() - start_us) / 1000);
+    tally_expect(&tally, source.count);
+    end();
+}
+END_TEST
+
+/* The handler and Redis resume only after the last call has returned. */
+START_TEST(never_waits)
+{
+    struct tally local = {.handler_us = HANDLER_US};
+    atomic_int is_held = 0;
+    start(NULL);
+    must_subscribe(source.bus, "price.*", NULL, tally_handle, &local);
+    server_stop(server);
+    bus_hold_loop(source.bus, &is_held);
+
+    int64_t start_us = now_us();
+    source_publish(&source, NEAR(OUTBOX_SMALL_EVENTS));
+    ck_assert_int_lt(now_us() - start_us, source.count * HANDLER_US / 2);
+
+    is_held = 0;
+    server_continue(server);
+    tally_expect(&local, source.count);
+    tally_expect(&tally, source.count);
+    end();
+}
+END_TEST
+
+START_TEST(memory_is_bounded_and_drops_are_reported)
+{
+    enum { COUNT = 10 * OUTBOX_SMALL_EVENTS };
+    struct tally local = {.handler_us = HANDLER_US};
+    start(NULL);
+    evbus_sub *sub = must_subscribe(source.bus, "price.*", NULL, tally_handle, &local);
+    link_cut(&uplink);
+    long before_kib = process_rss_kib();
+    process_peak_reset();
+
+    source_publish(&source, COUNT);
+    long grown_kib = process_peak_kib() - before_kib;
+    printf("figure: the process grew by %ld KiB\n", grown_kib);
+    ck_assert_int_lt(grown_kib, (OUTBOX_BYTES + QUEUE_BYTES) / 1024 * 5 / 4);
+
+    bus_unsubscribe(sub);
+    link_restore(&uplink);
+    evbus_flush(source.bus, -1); /* fails if it sees an event dropped */
+    int64_t lost = evbus_stat(source.bus, "evicted") + evbus_stat(source.bus, "expired");
+    ck_assert_int_eq(evbus_stat(source.bus, "acked") + lost, COUNT);
+    ck_assert_int_eq(evbus_stat(source.bus, "handled") + evbus_stat(source.bus, "dropped"), COUNT);
+    EXPECT_SOON(log_count("dropped", "outbox.bytes") && log_count("dropped", "price.*"));
+    end();
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("limits of a publisher");
+    suite_add(suite, NULL, cannot_reach_redis, CASE_SECONDS);
+    suite_add(suite, NULL, cannot_reach_redis_with_large_events, CASE_SECONDS);
+    suite_add(suite, NULL, cannot_reach_redis_with_more_bytes, CASE_SECONDS);
+    suite_add(suite, NULL, is_faster_than_a_slow_link, CASE_SECONDS);
+    suite_add(suite, NULL, never_waits, CASE_SECONDS);
+    suite_add(suite, NULL, memory_is_bounded_and_drops_are_reported, CASE_SECONDS);
+    return suite_run(suite, argc, argv);
+}
