@@ -308,8 +308,8 @@ int evbus_pattern_matches(const char *pattern, const char *type); /* 1, 0 or EVB
 /* With resumable=yes: which of the positions in evbus.position an event of this type replaces,
  * counted from 0. There are several only for a pattern in a sharded Cluster. */
 int evbus_sub_partition(const evbus_sub *sub, const char *type);
-/* name: "delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "lag_ms" or
- * "slow"; -1 for other names. */
+/* name: "delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "lag_ms",
+ * "caught_up" or "slow"; -1 for other names. */
 int64_t evbus_sub_stat(const evbus_sub *sub, const char *name);
 /* Releases the handle. Outside handlers, no handler runs after it has returned. */
 int evbus_unsubscribe(evbus_sub *sub);

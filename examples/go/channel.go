@@ -117,6 +117,8 @@ func (s *Subscription) forward() {
 	sent := make(chan struct{})
 	close(sent)
 	for s.next(batchSize) {
+		s.CaughtUp() // records the result of the earlier batches, so that this one cannot delay it
+		s.isSending.Store(true)
 		events := make([]*Event, s.queue.count)
 		for i := range events {
 			events[i] = s.receive(i, atOnce)
@@ -135,6 +137,7 @@ func (s *Subscription) forward() {
 		}(sent)
 		select {
 		case <-sent:
+			s.isSending.Store(false)
 		case <-s.bus.closing:
 		}
 	}

@@ -9,6 +9,41 @@ import (
 	"evbus"
 )
 
+func TestCaughtUp(t *testing.T) {
+	t.Parallel()
+	bus := newServer(t).open("shop")
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	must(t, bus.Publish("order.paid", 7))
+	must(t, bus.Flush(ctx))
+	sub, err := bus.Listen(ctx, "order.paid", evbus.Durable("totals"), evbus.Set("from", "all"))
+	must(t, err)
+	event := <-sub.Events()
+	equal(t, sub.CaughtUp(), "false")
+
+	must(t, event.Ack())
+	eventually(t, "it has caught up", sub.CaughtUp)
+	cancel()
+	<-sub.Done()
+	equal(t, sub.CaughtUp(), "true")
+}
+
+func TestChannelHasCaughtUpOnlyWhenItsEventsAreReceived(t *testing.T) {
+	t.Parallel()
+	bus := newServer(t).open("shop")
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	must(t, bus.Publish("order.paid", 7))
+	must(t, bus.Flush(ctx))
+	sub, err := bus.Listen(ctx, "order.paid", evbus.Set("from", "all"))
+	must(t, err)
+	eventually(t, "the library has finished the event", func() bool { return sub.Stats().Delivered == 1 })
+	equal(t, sub.CaughtUp(), "false")
+
+	<-sub.Events()
+	eventually(t, "it has caught up", sub.CaughtUp)
+}
+
 func TestDurablesAndServices(t *testing.T) {
 	t.Parallel()
 	bus := newServer(t).open("shop")

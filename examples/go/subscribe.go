@@ -7,6 +7,7 @@ import "C"
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,6 +27,9 @@ type Subscription struct {
 	mu    sync.RWMutex
 	raw   *C.evbus_sub      // nil once it is stopped
 	final SubscriptionStats // from then on
+
+	hasCaughtUp atomic.Bool
+	isSending   atomic.Bool // events that the library counts as finished still wait for the channel's reader
 }
 
 // SubscriptionStats are the counters of a subscription: see evbus_sub_stat in "man 3 evbus_subscribe".
@@ -44,6 +48,22 @@ func (s *Subscription) Done() <-chan struct{} { return s.done }
 
 // Leading reports whether the subscription is the Leader now.
 func (s *Subscription) Leading() bool { return s.Stats().Leading }
+
+// CaughtUp reports whether the subscription has reached the end of the history and finished the events that it had read
+// until then: see caught_up in "man 3 evbus_sub_stat". The result stops changing when the context ends.
+func (s *Subscription) CaughtUp() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.updateCaughtUp()
+}
+
+// updateCaughtUp needs the lock, at least for reading.
+func (s *Subscription) updateCaughtUp() bool {
+	if !s.hasCaughtUp.Load() && s.raw != nil && C.evbus_sub_stat(s.raw, text("caught_up")) == 1 && !s.isSending.Load() {
+		s.hasCaughtUp.Store(true)
+	}
+	return s.hasCaughtUp.Load()
+}
 
 // Stats returns the counters. They stop changing when the context ends.
 func (s *Subscription) Stats() SubscriptionStats {
@@ -136,6 +156,7 @@ func (s *Subscription) stop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.raw != nil {
+		s.updateCaughtUp()
 		s.final = statsOf(s.raw)
 		s.final.Queued, s.final.Leading = 0, false
 		C.evbus_unsubscribe(s.raw)

@@ -141,7 +141,7 @@ class Subscription {
     const read = (/** @type {string} */ name) => Number(C.evbus_sub_stat(this.handle, name));
     /** @type {any} */
     const stats = Object.fromEntries(counters.map((name) => [name, read(name)]));
-    return { ...stats, slow: read('slow') === 1 };
+    return { ...stats, slow: read('slow') === 1, caught_up: read('caught_up') === 1 };
   }
 
   /** @type {Api['close']} */

@@ -241,6 +241,19 @@ test('a hanging call of a durable subscription is reported after the time of sta
   await until(() => bus.health().status === 'healthy');
 });
 
+test('a subscription says when it has caught up', async () => {
+  const bus = await open('shop', { 'key.prefix': 'caught-up:' });
+  await bus.publishConfirmed('order.paid');
+  const events = [];
+  const totals = bus.on('order.paid', (event) => events.push(event), { from: 'all', ack: 'manual' });
+  await until(() => events.length === 1);
+  assert.equal(totals.stats().caught_up, false);
+  events[0].ack();
+  await until(() => totals.stats().caught_up);
+  totals.close();
+  assert.equal(totals.stats().caught_up, true);
+});
+
 test('services and durables are listed, and a stopped durable is deleted', async () => {
   const bus = await open('shop', { 'key.prefix': 'fleet:' });
   const audit = bus.on('order.*', () => {}, { durable: 'audit' });

@@ -32,7 +32,7 @@ SHARING_LINE = (
     "call event.ack() for each event from aget()"
 )
 
-STATISTICS = ("delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "lag_ms", "slow")
+STATISTICS = ("delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "lag_ms", "slow", "caught_up")
 EXPLICIT = ("leader", "claim", "poll", "concurrency")  # options of a loop that need ack=explicit
 
 # For each task, the latest event that aget() has given it from each subscription, by the subscription's id.

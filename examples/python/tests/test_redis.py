@@ -76,6 +76,23 @@ bus.claim("key", timeout=300)
         released.set()
         until(lambda: bus.health()["status"] == "healthy", 30)
 
+    def test_a_subscription_says_when_it_has_caught_up(self) -> None:
+        bus, started, released = self.open(), threading.Event(), threading.Event()
+        self.addCleanup(released.set)
+        bus.publish("order.paid")
+        bus.flush(30)
+
+        def apply(_: evbus.Event) -> None:
+            started.set()
+            released.wait(60)
+
+        with bus.subscribe("order.paid", apply, from_="all") as totals:
+            self.assertTrue(started.wait(30))
+            self.assertEqual(totals.stats()["caught_up"], 0)
+            released.set()
+            until(lambda: totals.stats()["caught_up"], 30)
+        self.assertEqual(totals.stats()["caught_up"], 1)
+
     def test_services_and_durables_are_listed_and_a_stopped_durable_is_deleted(self) -> None:
         bus = self.open(bus_name="shop")
         with bus.subscribe("order.*", print, durable="audit") as audit:

@@ -26,6 +26,7 @@ enum {
     FLAG_DURABLE,
     FLAG_RETRIES,
     FLAG_SINCE,
+    FLAG_END,
     FLAG_GREP,
     FLAG_CORRELATION,
     FLAG_FULL,
@@ -46,6 +47,7 @@ struct sub {
     bool answers;                           /* evbus reply */
     bool watched;                           /* evbus tail on a terminal */
     bool full;                              /* with all data, though */
+    bool ends;                              /* --end */
     struct reply reply;
     struct consumer consumer;
 
@@ -70,6 +72,7 @@ static const struct cli_flag flags[] = {
     {FLAG_DURABLE, "durable", "NAME", "resume from the checkpoint with this name", NULL},
     {FLAG_RETRIES, "retries", "N", "retry a failed event N times, or forever", NULL},
     {FLAG_SINCE, "since", "WHEN", "start a new group or subscription at WHEN", NULL},
+    {FLAG_END, "end", NULL, "exit at the end of the history", NULL},
     {0, NULL, NULL, NULL, NULL},
 };
 
@@ -129,6 +132,9 @@ static int take(void *state, int letter, char *value)
     case FLAG_SINCE:
         sub->since = value;
         break;
+    case FLAG_END:
+        sub->ends = true;
+        break;
     case FLAG_GREP:
         sub->grep = value;
         break;
@@ -182,6 +188,8 @@ static void on_system(struct sub *sub, evbus_event *event)
     } else if (strcmp(type, "evbus.gap") == 0) {
         cli_note(sub->cli, "events between %s and %s may have been missed: %s", field(data, "from"),
                  field(data, "to"), field(data, "reason"));
+        if (sub->ends && strcmp(field(data, "cause"), "refused") == 0)
+            stop(sub, CLI_REFUSED); /* the history cannot be read to its end */
     } else if (strcmp(type, "evbus.refused") == 0) {
         cli_error("Redis refused %s: %s", field(data, "pattern"), field(data, "reason"));
         stop(sub, CLI_REFUSED);
@@ -322,7 +330,7 @@ static bool is_wanted(const struct sub *sub, const evbus_event *event)
 static void drain(struct sub *sub)
 {
     evbus_event *event;
-    int64_t tag;
+    int64_t tag, tick_ms = cli_now_ms() + TICK_MS;
     while (!sub->over && evbus_queue_next(sub->queue, 0, &event, &tag) == 1) {
         if (tag == TAG_SYSTEM) {
             on_system(sub, event);
@@ -338,6 +346,8 @@ static void drain(struct sub *sub)
             stop(sub, CLI_OK);
         if (consumer_is_set(&sub->consumer))
             break; /* loop() checks the timeout and the output before each job */
+        if (sub->ends && cli_now_ms() >= tick_ms)
+            break; /* later events may never let the queue get empty */
     }
     int64_t dropped = evbus_queue_stat(sub->queue, "dropped");
     if (dropped > sub->dropped)
@@ -383,6 +393,32 @@ static void on_timeout(struct sub *sub)
     stop(sub, CLI_TIMEOUT);
 }
 
+static bool is_caught_up(const struct sub *sub)
+{
+    for (evbus_sub **handle = sub->handles + 1; *handle; handle++)
+        if (evbus_sub_stat(*handle, "caught_up") != 1)
+            return false;
+    return true;
+}
+
+/* Leaves the later events, but reports the gaps that wait among them. */
+static void stop_at_end(struct sub *sub)
+{
+    evbus_event *event;
+    int64_t tag;
+    for (evbus_sub **handle = sub->handles + 1; *handle; handle++)
+        evbus_unsubscribe(*handle);
+    sub->handles[1] = NULL;
+
+    while (evbus_queue_next(sub->queue, 0, &event, &tag) == 1) {
+        if (tag == TAG_SYSTEM)
+            on_system(sub, event);
+        evbus_event_unref(event);
+    }
+    sub->ever = true; /* a durable subscription has a checkpoint to save */
+    stop(sub, CLI_OK);
+}
+
 static void loop(struct sub *sub)
 {
     while (!sub->over) {
@@ -391,13 +427,15 @@ static void loop(struct sub *sub)
             on_timeout(sub);
             break;
         }
-        if (!sub->listening && (left_ms < 0 || left_ms > TICK_MS))
+        if ((!sub->listening || sub->ends) && (left_ms < 0 || left_ms > TICK_MS))
             left_ms = TICK_MS;
         if (!signals_pause(evbus_queue_fd(sub->queue), left_ms))
             stop(sub, CLI_OK);
         drain(sub);
         if (!sub->over && !sub->listening)
             look(sub);
+        if (!sub->over && sub->ends && is_caught_up(sub))
+            stop_at_end(sub);
     }
 }
 
@@ -475,6 +513,10 @@ static int follow(struct cli *cli, const struct cli_command *command, int argc, 
     if (cli->count < 1 && command != &cli_tail)
         return cli_usage(command->name, "%s requires a PATTERN, such as 'task.*'%s", command->name,
                          sub.answers ? "" : " or '>'");
+    if (sub.ends && sub.consumer.group)
+        return cli_usage("sub", "--end cannot be combined with --group, which reads no history");
+    if (sub.ends && !sub.since && !sub.consumer.durable)
+        return cli_usage("sub", "--end requires --since or --durable");
     if (sub.command.timeout_ms && !sub.command.text)
         return cli_usage("sub", "--job-timeout requires --exec");
     sub.command.inherits = cause_is_inherited(cli);
@@ -569,6 +611,7 @@ const struct cli_command cli_sub = {
              "Examples:\n"
              "  evbus sub 'task.*'\n"
              "  evbus sub -C 1 -W 10 --json order.paid\n"
+             "  evbus sub --since all --end --json 'order.>' >orders.jsonl\n"
              "  evbus sub --exec 'jq -r .data.id >>ids' '>'\n"
              "  evbus sub --group invoices --exec ./send-invoice order.paid\n"
              "  evbus sub --durable audit --json 'order.>' >>audit.jsonl\n",

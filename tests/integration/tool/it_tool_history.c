@@ -453,6 +453,73 @@ START_TEST(refused)
 }
 END_TEST
 
+/* Runs sub --end with up to three further words. It must print `lines` and nothing else. */
+static void expect_until_end(const char *lines, const char *first, const char *second,
+                             const char *third)
+{
+    struct program *program =
+        run(0, NULL, "sub", "--end", "--format", "%d", first, second, third, NULL);
+    ck_assert_str_eq(program->out, lines);
+    ck_assert_str_eq(program->err, "");
+    program_free(program);
+}
+
+START_TEST(sub_exits_at_the_end)
+{
+    program_free(run(0, "1\n2\n3\n", "pub", "-l", "order", NULL));
+    expect_until_end("1\n2\n3\n", "--since=all", "mail", "order");
+    expect_until_end("", "--since=all", "mail", NULL);
+    expect_until_end("1\n2\n3\n", "--since=all", "--durable=old", "order");
+    expect_until_end("", "--durable=old", "order", NULL);
+
+    program_free(run(0, NULL, "pub", "order", "4", NULL));
+    expect_until_end("4\n", "--durable=old", "order", NULL);
+}
+END_TEST
+
+/* The command publishes two further events for each. */
+START_TEST(sub_ends_while_events_keep_coming)
+{
+    char command[512];
+    snprintf(command, sizeof command, "printf '2\\n2\\n' | '%s' -s '%s' pub -l order && echo ran",
+             program_built("evbus"), server->socket);
+    program_free(run(0, NULL, "pub", "order", "1", NULL));
+    struct program *program = run(0, NULL, "sub", "--end", "--since=all", "--exec", command,
+                                  "order", _i ? "--durable=d" : NULL, NULL);
+    contains(program->out, "ran\n");
+    ck_assert_str_eq(program->err, "");
+    program_free(program);
+}
+END_TEST
+
+START_TEST(sub_reports_what_it_cannot_read_before_the_end)
+{
+    expect_until_end("", "--durable=d", "order", NULL);
+    program_free(run(0, "1\n2\n3\n", "pub", "-l", "order", NULL));
+    server_command(server, "XTRIM evbus:history:{0} MAXLEN 1");
+    struct program *program = run(0, NULL, "sub", "--end", "--durable=d", "order", NULL);
+    contains(program->err, "may have been missed");
+    program_free(program);
+
+    server_command(server, "ACL SETUSER default -xrange");
+    program = run(4, NULL, "sub", "--end", "--since=all", "order", NULL);
+    contains(program->err, "may have been missed");
+    program_free(program);
+    program_free(run(4, NULL, "sub", "--end", "--durable=d", "order", NULL));
+}
+END_TEST
+
+START_TEST(end_needs_a_start_in_the_history)
+{
+    struct program *program = run(2, NULL, "sub", "--end", "order", NULL);
+    contains(program->err, "--end requires --since or --durable");
+    program_free(program);
+    program = run(2, NULL, "sub", "--end", "--since=all", "--group=g", "order", NULL);
+    contains(program->err, "--end cannot be combined with --group");
+    program_free(program);
+}
+END_TEST
+
 /* Who passes the output on must hear that it is not all. */
 START_TEST(more_than_the_newest)
 {
@@ -482,6 +549,7 @@ int main(int argc, char **argv)
     tcase_add_test(offline, trace_of_much);
     tcase_add_test(offline, wrong_command_lines);
     tcase_add_test(offline, helps);
+    tcase_add_test(offline, end_needs_a_start_in_the_history);
     suite_add_tcase(suite, offline);
     suite_set_timeout(live, 60);
     tcase_add_checked_fixture(live, start_server, end_server);
@@ -490,6 +558,9 @@ int main(int argc, char **argv)
     tcase_add_test(live, trace_shows_branches_and_jobs);
     tcase_add_test(live, refused);
     tcase_add_test(live, more_than_the_newest);
+    tcase_add_test(live, sub_exits_at_the_end);
+    tcase_add_loop_test(live, sub_ends_while_events_keep_coming, 0, 2);
+    tcase_add_test(live, sub_reports_what_it_cannot_read_before_the_end);
     suite_add_tcase(suite, live);
     return suite_run(suite, argc, argv);
 }
