@@ -27,27 +27,19 @@ static int fail_until_repaired(evbus_sub *sub, evbus_event *job, void *tally)
     return is_repaired ? tally_handle(sub, job, tally) : -1;
 }
 
-static int keep_event(evbus_sub *sub, evbus_event *event, void *user)
+static int keep_job(evbus_sub *sub, evbus_event *job, void *user)
 {
     evbus_event **kept = user;
     (void)sub;
-    *kept = evbus_event_ref(event);
-    return 0;
-}
-
-static int keep_job(evbus_sub *sub, evbus_event *job, void *user)
-{
-    keep_event(sub, job, user);
+    *kept = evbus_event_ref(job);
     return EVBUS_LATER;
 }
 
 START_TEST(job_fails)
 {
     struct tally tally = {.handler_us = HANDLER_US};
-    evbus_event *letter = NULL;
     evbus *bus = open_bus(URL, NULL);
     struct source source = {.bus = bus, .type = "job", .bytes = SMALL};
-    must_subscribe(bus, "job.dead", NULL, keep_event, &letter);
     must_subscribe(bus, "job", "group=g", fail_until_repaired, &tally);
 
     source_publish(&source, 1);
@@ -57,13 +49,15 @@ START_TEST(job_fails)
     ck_assert_int_eq(attempts, 2);
     advance(MINUTE);
     ck_assert_int_eq(attempts, 1 + RETRIES);
-    ck_assert_ptr_nonnull(letter);
 
     advance(NEAR(DEAD_TTL));
+    evbus_list *letters = evbus_history(bus, "type=job dead=yes", SOON);
+    must(letters);
+    ck_assert_int_eq(evbus_list_count(letters), 1);
     is_repaired = true;
-    must(evbus_dead_retry(bus, letter, SOON) == 1);
+    must(evbus_dead_retry(bus, evbus_list_at(letters, 0), SOON) == 1);
     tally_expect(&tally, 1);
-    evbus_event_unref(letter);
+    evbus_list_free(letters);
     bus_end(bus);
 }
 END_TEST
