@@ -672,7 +672,7 @@ static void refuse(struct evb_grouped *grouped, const char *error)
 {
     char text[EVB_RIGHT_TEXT];
     if (evb_error_is(error, EVB_ERROR_RETRY)) {
-        if (strncmp(error, "LOADING", strlen("LOADING")) == 0)
+        if (evb_error_is(error, EVB_ERROR_LOADING))
             snprintf(text, sizeof text, "Redis is loading its data");
         else
             snprintf(text, sizeof text, "the registry of groups cannot be read: %.200s", error);

@@ -17,7 +17,7 @@ static const struct row {
     const char *remedy;
 } table[] = {
     {"BUSY", EVB_ERROR_TRANSIENT | EVB_ERROR_BUSY, "wait for the running script, or kill it"},
-    {"LOADING", EVB_ERROR_TRANSIENT, "the server is still loading its data"},
+    {"LOADING", EVB_ERROR_TRANSIENT | EVB_ERROR_LOADING, "the server is still loading its data"},
     {"MISCONF", EVB_ERROR_TRANSIENT, "the server cannot save its data: see its log"},
     {"NOREPLICAS", EVB_ERROR_TRANSIENT, "restore the replicas, or lower min-replicas-to-write"},
     {"READONLY", EVB_ERROR_TRANSIENT | EVB_ERROR_REPLICA, "connect to the master"},

@@ -32,6 +32,7 @@ enum {
     /* The node may have been replaced without knowing it. */
     EVB_ERROR_CLUSTER_DOWN = 1 << 20,
     EVB_ERROR_PROTECTED = 1 << 21, /* protected mode */
+    EVB_ERROR_LOADING = 1 << 22,
 
     EVB_ERROR_LOGIN = EVB_ERROR_NO_LOGIN | EVB_ERROR_BAD_LOGIN,
     EVB_ERROR_DENIED = EVB_ERROR_PERMISSION | EVB_ERROR_MISSING, /* until an operator acts */
