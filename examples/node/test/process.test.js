@@ -82,7 +82,11 @@ test('the event that crashes a durable subscription is found, and the tool passe
     await restart();
   }
   const tool = process.env.EVBUS_LIBRARY ? join(dirname(process.env.EVBUS_LIBRARY), 'evbus') : 'evbus';
-  const { stdout } = await execute(tool, ['-s', socket, 'durables', 'move', '-W', '1m', '--yes', 'totals', 'next']);
+  const { stdout } = await execute(tool, [
+    '-s',
+    socket,
+    ...'durables move -W 1m --yes totals next'.split(' '),
+  ]);
   assert.match(stdout, / 30\n$/);
   await restart();
   assert.deepEqual(handled, new Set(numbers.filter((number) => number !== 30)));

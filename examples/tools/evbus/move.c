@@ -90,6 +90,11 @@ static bool resolve_when(const struct move *move, const char *pattern, char to[P
                                  (const char *const[]){"from", move->when, NULL});
     evbus_queue *queue = options ? evbus_queue_open(move->search.bus, "discard=quiet") : NULL;
     evbus_sub *sub = queue ? evbus_queue_subscribe(queue, type, options, 0) : NULL;
+    if (queue && !sub && evbus_last_code() == EVBUS_EINVAL)
+        evbus_set_error(EVBUS_EINVAL,
+                        "WHEN must be next, now, all, an age (10m), a time (2026-01-02T03:04:05Z) "
+                        "or a position (1700000000000-0), and PATTERN a valid pattern");
+
     int rc = sub ? 1 : -1;
     evbus_event *event;
     while (rc == 1 && !*to) {

@@ -325,8 +325,8 @@ START_TEST(tool_moves_the_patterns_of_a_leader)
     run_service("order.*", "1");
     run_service("mail.*", "2");
     expect_tool("totals", 2, "NAME WHEN [PATTERN]");
-    expect_tool("totals soon", 2, "not a point in the history");
-    expect_tool("totals last", 2, "last");
+    expect_tool("totals soon", 2, "WHEN must be");
+    expect_tool("totals last", 2, "WHEN must be");
     expect_tool("total all", 1, "total has no checkpoint");
     expect_tool("totals all mail", 1, "no checkpoint for mail");
     expect_tool("--yes totals all", 0, "mail.*: repeats 1 event");
