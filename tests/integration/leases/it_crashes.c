@@ -67,11 +67,14 @@ static int serve(const char *socket, const char *options, const char *first)
 
 static void publish(int from, int to)
 {
+    static atomic_int is_held;
     char data[16];
+    bus_hold_loop(admin, &is_held); /* events that wait together can be coalesced */
     for (int number = from; number <= to; number++) {
         snprintf(data, sizeof data, "%d", number);
         must(bus_publish(admin, "order.paid", data) >= 0);
     }
+    atomic_store(&is_held, 0);
     must(evbus_flush(admin, WAIT) == 0);
 }
 
