@@ -17,8 +17,8 @@ bool evb_careful_awaits_save(const evbus_sub *sub);
 void evb_careful_await_reply(const evbus_sub *sub);
 /* How many of `events` may be read now. */
 int64_t evb_careful_room(struct evb_replay *replay, int64_t events);
-/* Whether the event that has just become pending may be delivered. Limiting the reads is not enough:
- * the first page can have one more event, and live events follow the last page. */
+/* Whether the event that has just become pending may be delivered. Limiting the reads is not
+ * enough: the first page can have one more event, and live events follow the last page. */
 bool evb_careful_admits(struct evb_replay *replay);
 
 #endif
