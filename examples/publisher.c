@@ -2,12 +2,11 @@
  * publisher.c - a publisher that loses nothing in an outage, a crash or a deploy. It publishes
  * order.paid for each order number on its input, until that ends or SIGTERM arrives. It can start
  * before Redis. Set EVBUS_REDIS_URL.
- *
  *   mkdir outbox; echo 7 | ./publisher outbox
  *
  * Events wait in FOLDER until Redis has them, so keep it on a disk that outlasts the process and
- * the deploy. Each copy takes its own file there, and sends what ended copies have left, so an old
- * and a new version can overlap. Give each service its own folder.
+ * the deploy. Each process takes its own file there, so an old and a new version can overlap. While
+ * it runs, it also sends the files of exited processes. Give each service its own folder.
  */
 #include <err.h>
 #include <evbus.h>
@@ -16,20 +15,21 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 /* Confirm an order only after this has succeeded: from then on, its event survives kill -9. To
  * survive a power failure too, set outbox.sync=always. */
-static int publish_order(evbus *bus, const char *id)
+static int publish_order(evbus *bus, long long id)
 {
     char data[64], correlation[64];
-    snprintf(data, sizeof data, "{\"id\":%s}", id); /* for text, see evbus_jansson(3) */
-    snprintf(correlation, sizeof correlation, "checkout-%s", id); /* for evbus history --trace */
+    snprintf(data, sizeof data, "{\"id\":%lld}", id); /* for text, see evbus_jansson(3) */
+    snprintf(correlation, sizeof correlation, "checkout-%lld", id); /* for history --trace */
     if (evbus_publish_correlated(bus, "order.paid", data, correlation) < 0) {
-        warnx("order %s refused: %s", id, evbus_last_error());
+        warnx("order %lld refused: %s", id, evbus_last_error());
         return -1;
     }
-    printf("order %s accepted\n", id);
+    printf("order %lld accepted\n", id);
     return 0;
 }
 
@@ -69,12 +69,14 @@ int main(int argc, char **argv)
         errx(1, "%s", evbus_last_error());
 
     int status = 0;
-    char *line = NULL, id[19], end;
-    for (size_t size = 0; getline(&line, &size, stdin) > 0;) {
-        if (sscanf(line, "%18[0-9]%c", id, &end) != 2 || end != '\n') {
-            warnx("line refused: expected an order number and a newline");
+    char *line = NULL;
+    for (size_t size = 0, number = 1; getline(&line, &size, stdin) > 0; number++) {
+        size_t digits = strspn(line, "0123456789");
+        const char *end = line + digits + (line[digits] == '\r');
+        if (digits == 0 || digits > 18 || *end != '\n') { /* without it, the line may be cut */
+            warnx("line %zu refused: expected only an order number and a newline", number);
             status = 1;
-        } else if (publish_order(bus, id) < 0) {
+        } else if (publish_order(bus, strtoll(line, NULL, 10)) < 0) {
             status = 1;
         }
     }

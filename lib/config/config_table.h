@@ -235,9 +235,9 @@ X(CLAIM_AWAY, "claim.away", CHOICE, "run|skip|wait", 0, 0, "run", false, "",
 X(POLL_INTERVAL, "poll.interval", DURATION, NULL, 10, 86400000, "2s", false, "POLL_INTERVAL",
   "how often subscriptions with poll=yes are polled")
 X(RECOVERY_MAX_EVENTS, "recovery.max.events", INT, NULL, 1, 1000000000, "1000000", false, "",
-  "number of recovered events after which the bus continues live")
+  "number of recovered events after which the bus switches to live events")
 X(RECOVERY_MAX_TIME, "recovery.max.time", DURATION, NULL, 1, 86400000, "60s", false, "",
-  "time after which a recovering bus continues live")
+  "time after which a recovering bus switches to live events")
 
 X(QUEUE_SIZE, "queue.size", INT, NULL, 1, 100000000, "1000", false, "",
   "maximum number of queued events. Unset, it is 100000, but groups, durable subscriptions and "
@@ -268,7 +268,7 @@ X(REQUEST_PENDING, "request.pending", INT, NULL, 1, 100000000, "100000", false, 
 
 X(HTTP_LISTEN, "http.listen", TEXT, NULL, 0, 270, "", false, "",
   "address and port that serve /health, /health/live, /health/ready, /metrics and /stats, such as "
-  "127.0.0.1:9100; there is no authentication. With a range, such as 127.0.0.1:9100-9115, the "
+  "127.0.0.1:9101; there is no authentication. With a range, such as 127.0.0.1:9101-9115, the "
   "bus takes the first free port")
 X(METRICS_PREFIX, "metrics.prefix", TEXT, NULL, 1, 90, "evbus", false, "",
   "prefix of all metric names, before an underscore")

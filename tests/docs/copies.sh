@@ -76,7 +76,7 @@ refuses() { ! publish "${@:2}" && prints publisher "$1"; } # refuses PATTERN INP
 
 check_publisher_in_outage() {
     check 'publisher needs its folder' refuses outbox.file '1\n' "$work/missing"
-    check 'publisher refuses invalid and unfinished lines' refuses 'line refused' '\n1 2\n-1\n1234567890123456789\n1'
+    check 'publisher refuses invalid and unfinished lines' refuses 'line 5 refused' '\n1 2\n-1\n1234567890123456789\n1'
     check 'and accepts none of them' never_printed publisher accepted
     EVBUS_OUTBOX_EVENTS=2 check 'publisher reports a full outbox' refuses 'order 103 refused' '101\n102\n103\n'
     check 'after it has accepted what fits' counts 2 accepted cat "$work/publisher.out"
@@ -90,7 +90,7 @@ check_publisher_in_outage() {
 }
 
 check_publisher() {
-    check 'publisher ends with its input' publish '105\n'
+    check 'publisher ends with its input' publish '0105\r\n'
     check 'it has sent the accepted orders of earlier copies' counts 4 order.paid evbus history --type order.paid
     check 'an order has its correlation id' shows order.paid evbus history --trace checkout-101
 }

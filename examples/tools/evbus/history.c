@@ -105,7 +105,10 @@ static int print_list(const struct cli *cli, const struct history *history, cons
         else
             print_line(stdout, evbus_list_at(list, i), cli->colour);
     }
-    if (count == LIMIT && !history->limit)
+    if (history->waiting && count == (history->limit ? cli_number(history->limit) : LIMIT))
+        cli_note(cli, "showing the %d due last: raise --limit, or use --until for earlier ones",
+                 count);
+    else if (count == LIMIT && !history->limit)
         cli_note(cli, "showing the newest %d: raise --limit for more", count);
     return count ? CLI_OK : nothing(cli, history);
 }

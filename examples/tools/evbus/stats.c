@@ -59,7 +59,7 @@ static int dial(const char *address, int timeout_ms)
     int fd = -1;
     bool bracket = address[0] == '[';
     if (!colon || colon == address) {
-        cli_error("\"%s\" is not an address and port, such as 127.0.0.1:9100", address);
+        cli_error("\"%s\" is not an address and port, such as 127.0.0.1:9101", address);
         return -1;
     }
     size_t digits = strspn(colon + 1, "0123456789");
@@ -283,7 +283,7 @@ const struct cli_command cli_stats = {
              "the value of that setting.\n"
              "\n"
              "Examples:\n"
-             "  evbus stats 127.0.0.1:9100\n"
+             "  evbus stats 127.0.0.1:9101\n"
              "  evbus --config shop.conf stats --watch\n",
     .flags = flags,
     .run = run,

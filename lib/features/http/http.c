@@ -86,7 +86,7 @@ static void attach(struct evb_job *job)
         evb_log(&bus->log, EVBUS_LOG_ERROR, "http.listen: no memory");
 }
 
-/* Cuts the end off a range such as "127.0.0.1:9100-9115", and returns it. NULL: there is none. */
+/* Cuts the end off a range such as "127.0.0.1:9101-9115", and returns it. NULL: there is none. */
 static const char *cut_range(char *text)
 {
     char *colon = strrchr(text, ':');
@@ -112,7 +112,7 @@ static int read_address(const char *setting, struct evb_host *first)
     *first = hosts[0];
     if (count > 1 || first->port == 0)
         return evb_fail(EVBUS_EINVAL, "http.listen: needs one address with a port, such as "
-                                      "127.0.0.1:9100");
+                                      "127.0.0.1:9101");
     if (!range_end)
         return first->port;
 
@@ -120,7 +120,7 @@ static int read_address(const char *setting, struct evb_host *first)
     long last = strtol(range_end, &rest, 10);
     if (rest[strspn(rest, " \t")] || last < first->port || last > UINT16_MAX)
         return evb_fail(EVBUS_EINVAL, "http.listen: a range needs a first and a last port, up to "
-                                      "65535, such as 127.0.0.1:9100-9115");
+                                      "65535, such as 127.0.0.1:9101-9115");
     return (int)last;
 }
 
@@ -133,7 +133,7 @@ static int listen_on(const char *host, int port, int *out)
     int on = 1;
     if (getaddrinfo(name, EVB_NUMBER(port), &hints, &found) != 0)
         return evb_fail(EVBUS_EINVAL,
-                        "http.listen: \"%s\" is not an address: use 127.0.0.1:9100 or 0.0.0.0:9100",
+                        "http.listen: \"%s\" is not an address: use 127.0.0.1:9101 or 0.0.0.0:9101",
                         host);
 
     int fd = evb_fd_socket(found->ai_family);

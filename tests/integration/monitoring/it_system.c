@@ -321,7 +321,7 @@ START_TEST(lines_end_with_the_correlation_id)
 {
     static struct diary diary = {.lock = PTHREAD_MUTEX_INITIALIZER};
     const char *ending = correlations[_i].ending;
-    char received[100];
+    char received[100], separated[100];
     struct server *server = server_start(NULL);
     evbus_set_log(NULL, EVBUS_LOG_DEBUG, write_diary, &diary);
     evbus *from = server_bus(server, "bus.name", "shop", NULL), *to = server_bus(server, NULL);
@@ -335,8 +335,9 @@ START_TEST(lines_end_with_the_correlation_id)
     expect_ending(&diary, "Event published: paid id=event-1 to redis", ending);
     snprintf(received, sizeof received, "id=event-1 source=shop node=%s", evbus_node(from));
     expect_ending(&diary, received, ending);
-    expect_ending(&diary, "it is skipped, and no retry follows", ending);
-    expect_ending(&diary, "with the job's id, or `evbus dead list`", ending);
+    snprintf(separated, sizeof separated, "%s%s", ending[0] == ' ' ? ";" : "", ending);
+    expect_ending(&diary, "it is skipped, and no retry follows", separated);
+    expect_ending(&diary, "with the job's id, or `evbus dead list`", separated);
     bus_end(from);
     bus_end(to);
     server_free(server);
@@ -362,7 +363,7 @@ START_TEST(long_dead_letter_line_keeps_the_correlation_id)
     ck_assert_int_eq(evbus_queue_next(queue, suite_patience(SOON), &job, NULL), 1);
     ck_assert_int_eq(evbus_event_reject(job, text), 0);
     evbus_event_unref(job);
-    expect_ending(&diary, "or `evbus dead list` correlation=", text + 1);
+    expect_ending(&diary, "or `evbus dead list`; correlation=", text + 1);
     evbus_queue_free(queue);
     bus_end(bus);
     server_free(server);

@@ -177,6 +177,7 @@ START_TEST(scheduled_events_are_copied_with_their_due_times)
            "[ \"$(show)\" = \"$(show -X key.prefix=new:)\" ] && show | grep -c 'true}$'",
            0, "2\n", NULL);
     expect("$E -X key.prefix=new: history -W 60", 0, "", "no events");
+    expect("$E " WAITING " --limit 1", 0, "month", "use --until for earlier ones");
 }
 END_TEST
 
