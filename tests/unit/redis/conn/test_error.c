@@ -21,7 +21,7 @@ static const struct {
     enum evb_right right;
 } errors[] = {
     {"BUSY Redis is busy running a script.", TRANSIENT | EVB_ERROR_BUSY, 0},
-    {"LOADING Valkey is loading the dataset in memory", TRANSIENT, EVB_ERROR_LOADING},
+    {"LOADING Valkey is loading the dataset in memory", TRANSIENT | EVB_ERROR_LOADING, 0},
     {"MISCONF Errors writing to the AOF file: x", TRANSIENT, 0},
     {"NOREPLICAS Not enough good replicas to write." SUFFIX_7, TRANSIENT, 0},
     {"READONLY You can't write", TRANSIENT | EVB_ERROR_REPLICA, 0},
