@@ -71,6 +71,8 @@ static bool has_finished(struct evb_replay *first)
 {
     if (first->progress.checkpoints)
         return has_finished_history(first->sub, &first->progress);
+    if (!(atomic_load(&first->sub->scope) & EVB_FROM_REDIS)) /* system events are not stored */
+        return true;
     return atomic_load(&first->caught_up.is_marked) &&
            !has_marked_events(first->sub, &first->caught_up);
 }

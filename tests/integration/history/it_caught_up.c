@@ -200,6 +200,7 @@ START_TEST(value_without_a_history_to_read)
     begin();
     ck_assert(is_caught_up(bus_subscribe(bus, "order", NULL, handle_count, &handled)));
     ck_assert(!is_caught_up(must_subscribe(bus, "order", "group=g", handle_count, &handled)));
+    ck_assert(is_caught_up(bus_subscribe(bus, "evbus.gap", "from=all", handle_count, &handled)));
 
     evbus *unconnected = bus_with("redis.url", "unix:///nonexistent", NULL);
     ck_assert(!is_caught_up(bus_subscribe(unconnected, "a", "from=all", handle_count, &handled)));
