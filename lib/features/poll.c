@@ -84,10 +84,10 @@ static bool begin_call(struct evb_call *call)
     return true;
 }
 
-/* The `since` of the other reasons is the start of an outage, which leaves out the time before. */
+/* The `since` of "away" is the start of the outage, which leaves out the time before. */
 static bool reaches_last_poll(const char *reason)
 {
-    return reason && (strcmp(reason, "interval") == 0 || strcmp(reason, "takeover") == 0);
+    return reason && strcmp(reason, "away") != 0;
 }
 
 static void end_call(struct evb_call *call, const struct evb_result *result)
@@ -124,7 +124,7 @@ static bool call(struct evb_poll *poll, const char *reason, int64_t since_us)
 {
     int64_t covered_us = atomic_load(&poll->covered_us);
     if (covered_us && reaches_last_poll(reason))
-        since_us = covered_us;
+        since_us = strcmp(reason, "back") == 0 ? evb_min(since_us, covered_us) : covered_us;
     evbus_event *event = make_event(bus_of(poll), reason, since_us);
     if (!event || !evb_sub_put(poll->sub, event, EVB_FROM_LOCAL | EVB_WHEN_IDLE))
         return false;
@@ -150,12 +150,14 @@ static void plan_next(struct evb_poll *poll)
 }
 
 /* A takeover leaves the schedule of a leader's name as it is, or frequent deploys would prevent
- * interval polls. */
+ * interval polls. But an owed poll replaces one that is due, which would cover the same time. */
 static void pay(struct evb_poll *poll)
 {
     bool keeps_schedule = true;
     if (poll->owed && call(poll, poll->owed, poll->owed_us)) {
-        keeps_schedule = poll->leads && strcmp(poll->owed, "takeover") == 0;
+        keeps_schedule =
+            poll->leads && poll->due == DUE_NONE && strcmp(poll->owed, "takeover") == 0;
+        poll->is_unsaved = poll->is_unsaved || poll->due != DUE_NONE;
         poll->owed = NULL;
     } else if (!poll->owed && poll->due == DUE_SAVED) {
         keeps_schedule = !call(poll, "interval", poll->polled_us) && poll->is_overdue;
@@ -262,7 +264,8 @@ static void on_link_down(struct evb_partition *part)
     }
 }
 
-/* A first connection that comes at once is no return. */
+/* A first connection that comes at once is no return. With sharding, it can follow the election,
+ * and must keep the inherited schedule. */
 static void come_back(struct evb_poll *poll, int64_t away_us)
 {
     bool owes = poll->away && poll->interval_ms && away_us;
@@ -271,6 +274,8 @@ static void come_back(struct evb_poll *poll, int64_t away_us)
         poll->away_us = away_us;
     if (owes && !poll->sub->extra->part[EVB_PART_leader])
         owe(poll, "back", poll->away_us);
+    else if (!owes && poll->leads)
+        arm(poll);
     else
         plan_next(poll);
     poll->returned = poll->returned || (owes && poll->sub->extra->part[EVB_PART_leader]);

@@ -63,6 +63,7 @@ struct evb_leader {
     struct evb_lease_member member;
     struct evb_lease *candidate; /* owned, until it joins */
     bool placed;                 /* Redis has a checkpoint, or needs none */
+    int64_t takeover_us; /* Unix time for a takeover poll that is not decided yet; 0: none */
 
     struct evb_decision decision; /* good: it is known who leads */
 };
@@ -348,6 +349,17 @@ static void lead(struct evb_leader *leader, const char *text)
         evb_bus_progress(bus_of(leader));
 }
 
+/* With sharding, the lease can be won before the master of the types says if it has a history. */
+static void offer_poll(struct evb_leader *leader)
+{
+    int64_t since_us = 0;
+    if (!leader->progress || evb_partition_is_ready(leader->part)) {
+        since_us = leader->takeover_us;
+        leader->takeover_us = 0;
+    }
+    evb_poll_leads(leader->member.sub, since_us && !reads(leader), since_us);
+}
+
 static void turn(struct evb_lease_member *member, enum evb_lease_turn turn)
 {
     struct evb_leader *leader = leader_of(member);
@@ -358,12 +370,12 @@ static void turn(struct evb_lease_member *member, enum evb_lease_turn turn)
         break;
     case EVB_TURN_GAINED:
         lead(leader, member->placed);
-        evb_poll_leads(member->sub, !reads(leader),
-                       lease->before_us ? lease->before_us : evb_clock_us());
+        leader->takeover_us = lease->before_us ? lease->before_us : evb_clock_us();
+        offer_poll(leader);
         break;
     case EVB_TURN_GOES_ON:
         lead(leader, member->placed);
-        evb_poll_leads(member->sub, false, 0);
+        offer_poll(leader);
         break;
     case EVB_TURN_FOLLOWS:
     case EVB_TURN_REFUSED:
@@ -426,6 +438,21 @@ static void look(struct evbus *bus)
     EVB_LIST_EACH(evb_leases_of(bus), lease)
         EVB_LIST_EACH(&evb_container(lease, struct evb_lease, node)->members, node)
             look_at(leader_of(evb_container(node, struct evb_lease_member, node)));
+}
+
+/* A takeover poll that has waited for this master follows the next renewal. */
+static void on_link_up(struct evb_partition *part, int64_t away_us)
+{
+    evb_lease_ready(part, away_us);
+    EVB_LIST_EACH(evb_leases_of(part->bus), lease_node) {
+        struct evb_lease *lease = evb_container(lease_node, struct evb_lease, node);
+        EVB_LIST_EACH(&lease->members, node) {
+            struct evb_leader *leader =
+                leader_of(evb_container(node, struct evb_lease_member, node));
+            if (leader->member.leads && leader->takeover_us && leader->part == part)
+                evb_lease_save(lease);
+        }
+    }
 }
 
 /* ---- beginning and end ---- */
@@ -607,7 +634,7 @@ const struct evb_feature evb_feature_leader = {.name = "leader",
                                                .gauges = gauges,
                                                .state = sizeof(struct evb_leases),
                                                .open = open_leases,
-                                               .link_up = evb_lease_ready,
+                                               .link_up = on_link_up,
                                                .link_down = evb_lease_lost,
                                                .progress = look,
                                                .inbox = evb_lease_inbox,

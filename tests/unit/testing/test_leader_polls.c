@@ -21,7 +21,8 @@ static struct {
     int64_t at_ms, since_ms;
 } polls[MAX_POLLS]; /* those with the reason "interval" */
 static atomic_int poll_count, takeover_count;
-static atomic_bool holds_polls; /* polls block while it is set */
+static _Atomic int64_t last_at_ms, last_since_ms; /* of the last poll, for any reason */
+static atomic_bool holds_polls;                   /* polls block while it is set */
 static const char *history;
 
 static int on_call(evbus_sub *sub, evbus_event *event, void *user)
@@ -33,6 +34,10 @@ static int on_call(evbus_sub *sub, evbus_event *event, void *user)
         polls[poll_count].at_ms = evbus_event_time_us(event) / 1000;
         polls[poll_count].since_ms = time_us_of(evbus_event_field(event, "since")) / 1000;
         poll_count++;
+    }
+    if (reason) {
+        last_at_ms = evbus_event_time_us(event) / 1000;
+        last_since_ms = time_us_of(evbus_event_field(event, "since")) / 1000;
     }
     takeover_count += reason && strcmp(reason, "takeover") == 0;
     while (reason && holds_polls)
@@ -123,6 +128,33 @@ START_TEST(overdue_poll_comes_at_once_and_covers_the_time_without_a_leader)
 }
 END_TEST
 
+/* The first poll is `takeover`, or `back` in a process that starts before Redis. */
+START_TEST(first_poll_of_a_leader_replaces_an_overdue_one)
+{
+    history = _i ? "yes" : "no";
+    evbus *bus = start(DAILY);
+    advance(DAY_MS + HOUR_MS);
+    must_close(bus);
+    advance(3 * DAY_MS);
+    must(evbus_memory_set(URL, _i ? EVBUS_TEST_AWAY : EVBUS_TEST_SERVES) == 0);
+    bus = open_bus();
+    bus_subscribe(bus, "task.*", DAILY, on_call, NULL);
+    advance(MINUTE_MS);
+    must(evbus_memory_set(URL, EVBUS_TEST_SERVES) == 0);
+    advance(HOUR_MS);
+    ck_assert_int_eq(evbus_stat(bus, "polls"), 1);
+    ck_assert_int_eq(last_since_ms, polls[0].at_ms);
+    int64_t first_ms = last_at_ms;
+    bus_end(bus);
+
+    bus = start(DAILY);
+    advance(DAY_MS);
+    ck_assert_int_eq(poll_count, 2);
+    expect_about(polls[1].at_ms - first_ms, DAY_MS);
+    bus_end(bus);
+}
+END_TEST
+
 /* In the second case, the subscription ends meanwhile, and leaves the poll to its successor. */
 START_TEST(poll_waits_until_redis_has_its_time)
 {
@@ -174,7 +206,7 @@ START_TEST(unfinished_poll_is_not_repeated_and_the_next_covers_it)
 }
 END_TEST
 
-/* The polls of an outage reach back only to its start. */
+/* An outage restarts the interval, so with frequent outages only `back` can cover that time. */
 START_TEST(since_covers_the_time_before_an_outage)
 {
     evbus *bus = start(DAILY " away=last");
@@ -182,10 +214,14 @@ START_TEST(since_covers_the_time_before_an_outage)
     must(evbus_memory_set(URL, EVBUS_TEST_AWAY) == 0);
     advance(MINUTE_MS);
     must(evbus_memory_set(URL, EVBUS_TEST_SERVES) == 0);
-    advance(DAY_MS + HOUR_MS);
-    ck_assert_int_eq(evbus_stat(bus, "polls"), 3);
+    advance(HOUR_MS);
+    ck_assert_int_eq(evbus_stat(bus, "polls"), 2);
+    ck_assert_int_eq(last_since_ms, polls[0].at_ms);
+    int64_t back_ms = last_at_ms;
+    advance(DAY_MS);
     ck_assert_int_eq(poll_count, 2);
-    ck_assert_int_eq(polls[1].since_ms, polls[0].at_ms);
+    ck_assert_int_eq(polls[1].since_ms, back_ms);
+    expect_about(polls[1].at_ms - back_ms, DAY_MS);
     bus_end(bus);
 }
 END_TEST
@@ -199,6 +235,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, daily_poll_runs_once_a_day_across_elections, 0, 3);
     tcase_add_loop_test(tests, overdue_poll_comes_at_once_and_covers_the_time_without_a_leader, 0,
                         2);
+    tcase_add_loop_test(tests, first_poll_of_a_leader_replaces_an_overdue_one, 0, 2);
     tcase_add_loop_test(tests, poll_waits_until_redis_has_its_time, 0, 2);
     tcase_add_test(tests, unfinished_poll_is_not_repeated_and_the_next_covers_it);
     tcase_add_test(tests, since_covers_the_time_before_an_outage);
