@@ -1,19 +1,41 @@
 /* replay_careful.c - see replay_careful.h. */
 #include "features/replay/replay_careful.h"
 #include "base/clock.h"
+#include "local/lanes.h"
 
 enum { CRASHES_LEAST = 2 };  /* a single kill usually has another cause */
 enum { CAREFUL_MS = 10000 }; /* a program may wait for several events before it completes any */
 
-static bool is_careful(const struct evb_replay *replay)
-{
-    return replay->careful.until_ms && evb_clock_mono_ms() < replay->careful.until_ms &&
-           !evb_progress_is_live(&replay->progress);
-}
-
 static bool is_saved(struct evb_replay *replay)
 {
     return !evb_progress_is_unsaved(&replay->progress) && !replay->careful.awaits_reply;
+}
+
+static bool is_in_worker(evbus_sub *sub)
+{
+    if (!sub->lanes || sub->queue)
+        return false;
+    pthread_mutex_lock(&sub->lock);
+    bool is_running = sub->lanes->helpers > 0;
+    pthread_mutex_unlock(&sub->lock);
+    return is_running;
+}
+
+/* Until the last call has returned and its checkpoint is saved, a crash that a later event causes
+ * would point to that call's event. A worker completes its event before it leaves. */
+static bool may_end(struct evb_replay *replay)
+{
+    if (evb_clock_mono_ms() < replay->careful.until_ms && !evb_progress_is_live(&replay->progress))
+        return false;
+    return !is_in_worker(replay->sub) &&
+           (is_saved(replay) || !evb_progress_has_checkpoint(&replay->progress));
+}
+
+static bool is_careful(struct evb_replay *replay)
+{
+    if (replay->careful.is_on && may_end(replay))
+        replay->careful.is_on = false;
+    return replay->careful.is_on;
 }
 
 void evb_careful_note_lease(const evbus_sub *sub, int64_t crashes)
@@ -23,6 +45,7 @@ void evb_careful_note_lease(const evbus_sub *sub, int64_t crashes)
         return;
     replay->careful.awaits_reply = false;
     if (crashes >= CRASHES_LEAST) {
+        replay->careful.is_on = true;
         replay->careful.until_ms = evb_clock_mono_ms() + CAREFUL_MS;
         replay->careful.unlogged_crashes = crashes;
     }

@@ -48,9 +48,9 @@ struct evb_replay {
     bool evicted;         /* Redis has evicted the checkpoint, */
     int64_t evicted_ms;   /* which had reached at least this server time */
     struct {              /* see replay_careful.h */
-        int64_t until_ms; /* monotonic; 0: it is not careful */
+        int64_t until_ms; /* monotonic: the time limit; 0: the reader waits for nothing */
         int64_t unlogged_crashes;
-        bool awaits_reply;
+        bool is_on, awaits_reply;
     } careful;
     struct evb_progress progress;
     struct evb_reader reader;

@@ -14,7 +14,8 @@
 
 #define WAIT suite_patience(SOON)
 
-enum { CAUSE = 30, EVENTS = 60, CRASHED = 9, RUNS_MOST = 10 };
+enum { CAUSE = 30, EVENTS = 60, CRASHED = 9, RUNS_MOST = 20 };
+enum { CAREFUL_MS = 10000 }; /* as in replay_careful.c */
 
 static const struct service {
     const char *kind, *options;
@@ -25,20 +26,32 @@ static const struct service {
     {"durable", "durable=totals retries=1 deliver=workers key=none", "", "yes"},
     {"leader", "leader=totals retries=1", "", "yes"},
     {"leader", "leader=totals", "mail.*", "no"},
+    {"durable", "durable=totals deliver=workers key=none stall=1h", "", "no"}, /* has a slow call */
 };
 
 static char *self;
 static struct server *server;
 static evbus *admin;
 static bool handled[EVENTS + 1];
+static evbus *slow_bus; /* the service's, if its first event is slow */
 
 /* ---- the service ---- */
+
+/* Outlasts the time for one event at a time. The new event then wakes the subscription. */
+static void work_slowly(void)
+{
+    sleep(CAREFUL_MS / 1000);
+    bus_publish(slow_bus, "order.paid", "0");
+    sleep(1);
+}
 
 static int handle(evbus_sub *sub, evbus_event *event, void *count)
 {
     int number = atoi(evbus_event_data(event, NULL));
     if (number == CAUSE)
         _exit(CRASHED);
+    if (number == 1 && slow_bus)
+        work_slowly();
     dprintf(STDOUT_FILENO, "%d\n", number);
     return number == EVENTS ? handle_count(sub, event, count) : 0;
 }
@@ -52,11 +65,12 @@ static int serve(const char *socket, const char *options, const char *first)
              "redis.path=%s lease.ttl=10m redis.connect.timeout=1m redis.ping.timeout=1m", socket);
     snprintf(all, sizeof all, "%s from=all", options);
     evbus *bus = evbus_open_env(NULL, settings);
+    slow_bus = strstr(options, "stall=") ? bus : NULL;
     evbus_sub *other = *first ? evbus_subscribe(bus, first, all, handle, &ends) : NULL;
     if (other && evbus_sub_wait(other, -1) != 0)
         return 1;
     evbus_sub *sub = evbus_subscribe(bus, "order.*", all, handle, &ends);
-    bool has_ended = sub && until_count(&ends, 1, SOON) && evbus_close(bus, WAIT) == 0;
+    bool has_ended = sub && until_count(&ends, 1, CAREFUL_MS + SOON) && evbus_close(bus, WAIT) == 0;
     evbus_unsubscribe(sub);
     evbus_unsubscribe(other);
     evbus_free(bus);
