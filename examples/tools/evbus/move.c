@@ -11,6 +11,7 @@
 
 enum { PAGE = 1000, PAGE_LEAST = 2 }; /* events; a page repeats the last one of the page before */
 enum { POSITION_ROOM = 48, PATTERN_ROOM = 300, QUOTED_ROOM = 1024 };
+enum { CLOCK_MARGIN_MS = 1000 }; /* the server's time is an estimate */
 
 struct span { /* a subscription's events between two positions */
     int64_t count;
@@ -82,12 +83,13 @@ static void write_sample_type(const char *pattern, char type[PATTERN_ROOM])
 
 /* Finds the position at which from=WHEN starts, which a resumable subscription reports first. A
  * history query would go by timestamps, which can be much older. False: the error is set. */
-static bool resolve_when(const struct move *move, const char *pattern, char to[POSITION_ROOM])
+static bool resolve_when(const struct move *move, const char *when, const char *pattern,
+                         char to[POSITION_ROOM])
 {
     char type[PATTERN_ROOM];
     write_sample_type(pattern, type);
-    char *options = search_query("resumable=yes expired=quiet",
-                                 (const char *const[]){"from", move->when, NULL});
+    char *options =
+        search_query("resumable=yes expired=quiet", (const char *const[]){"from", when, NULL});
     evbus_queue *queue = options ? evbus_queue_open(move->search.bus, "discard=quiet") : NULL;
     evbus_sub *sub = queue ? evbus_queue_subscribe(queue, type, options, 0) : NULL;
     if (queue && !sub && evbus_last_code() == EVBUS_EINVAL)
@@ -114,6 +116,19 @@ static bool resolve_when(const struct move *move, const char *pattern, char to[P
         evbus_set_error(EVBUS_ETIMEDOUT,
                         "Redis has not reported a position: check it, or raise --timeout");
     return rc == 1;
+}
+
+/* evbus_durable_move() cannot refuse a future WHEN, because it gets the last event that is skipped.
+ * False: the error is set. */
+static bool check_not_future(const struct move *move, const char *pattern, const char *to)
+{
+    char now[POSITION_ROOM] = "";
+    if (!resolve_when(move, "now", pattern, now))
+        return false;
+    if (strtoull(to, NULL, 10) <= strtoull(now, NULL, 10) + CLOCK_MARGIN_MS)
+        return true;
+    evbus_set_error(EVBUS_EINVAL, "a checkpoint cannot move into the future: use now");
+    return false;
 }
 
 /* ---- the preview ---- */
@@ -156,7 +171,8 @@ static bool plan(const struct move *move, json_t *row)
     const char *pattern = field_text(row, "pattern", ""), *at = field_text(row, "position", "");
     char to[POSITION_ROOM] = "";
     bool is_next = strcmp(move->when, "next") == 0;
-    if (!is_next && !resolve_when(move, pattern, to))
+    if (!is_next &&
+        !(resolve_when(move, move->when, pattern, to) && check_not_future(move, pattern, to)))
         return false;
 
     struct span span = {0};
@@ -218,6 +234,14 @@ static int select_checkpoints(const struct move *move, json_t *rows)
     return CLI_ERROR;
 }
 
+static void warn_of_trimming(const json_t *row)
+{
+    if (field_is_true(row, "trimmed") && field_number(row, "skipped") > 0)
+        cli_error("%s: the history was trimmed past the checkpoint, so the move may skip more "
+                  "events than are shown, and the service will get no evbus.gap for them",
+                  field_text(row, "pattern", ""));
+}
+
 /* Removes the rows that would not change. Returns the exit status. */
 static int preview(const struct move *move, json_t *rows)
 {
@@ -229,6 +253,8 @@ static int preview(const struct move *move, json_t *rows)
     if (cli->json && !print_json_take(stdout, json_incref(rows)))
         return CLI_ERROR;
     output_flush();
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        warn_of_trimming(json_array_get(rows, i));
 
     bool is_next = strcmp(move->when, "next") == 0;
     if (evbus_stat(move->search.bus, "decode_errors") > 0) {

@@ -327,6 +327,8 @@ START_TEST(tool_moves_the_patterns_of_a_leader)
     expect_tool("totals", 2, "NAME WHEN [PATTERN]");
     expect_tool("totals soon", 2, "WHEN must be");
     expect_tool("totals last", 2, "WHEN must be");
+    expect_tool("--yes totals 2099-01-01T00:00:00Z", 2, "future");
+    expect_tool("--yes totals 9000000000000-7", 2, "future");
     expect_tool("total all", 1, "total has no checkpoint");
     expect_tool("totals all mail", 1, "no checkpoint for mail");
     expect_tool("--yes totals all", 0, "mail.*: repeats 1 event");
@@ -372,6 +374,21 @@ START_TEST(tool_does_not_pass_an_event_that_it_cannot_show)
 }
 END_TEST
 
+START_TEST(tool_warns_that_a_move_hides_trimmed_events)
+{
+    begin(STANDALONE, 0);
+    publish(TYPE, "1");
+    run_service(TYPE, "1");
+    publish(TYPE, "234");
+    must(server_command(server, "XTRIM evbus:history:{0} MAXLEN 2") == 2);
+    expect_tool("totals next", 2, "was trimmed");
+    expect_tool("--json totals now", 2, "was trimmed");
+    expect_tool("--yes totals next", 0, "was trimmed");
+    run_service(TYPE, "4");
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("move");
@@ -384,5 +401,6 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, tool_moves_the_patterns_of_a_leader, 60);
     suite_add(suite, NULL, tool_goes_by_positions_and_accepts_another_pattern, 60);
     suite_add(suite, NULL, tool_does_not_pass_an_event_that_it_cannot_show, 60);
+    suite_add(suite, NULL, tool_warns_that_a_move_hides_trimmed_events, 60);
     return suite_run(suite, argc, argv);
 }
