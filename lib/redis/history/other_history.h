@@ -6,7 +6,10 @@
  * they report. One outside that range is a suspect, because a rollback can explain it too. But a
  * rollback makes the history assign the same numbers again, whereas another history continues. The
  * evidence is therefore a second such event, after a barrier, that continues the suspect's
- * numbering while none of the disputed numbers has arrived again. Pure; loop only.
+ * numbering while none of the disputed numbers has arrived again.
+ *
+ * A history whose numbers stay close to this one's is not noticed. Its events repeat numbers, but
+ * so does a rollback between two barriers, whatever their times and nodes. Pure; loop only.
  */
 #ifndef EVB_REDIS_OTHER_HISTORY_H
 #define EVB_REDIS_OTHER_HISTORY_H

@@ -62,6 +62,8 @@ static const struct {
     {"b5 e7 b6 e9 b8 e11 b10", 0},
     /* it grows again before a barrier can show the rollback */
     {"b5 e3 e4 e5 e6 b6 e4 e5 e6 e7 b7", 0},
+    /* each number twice, as with another history that has equally many events */
+    {"b5 e6 e6 e7 e7 b7 e8 e8 e9 e9 b9 e10 e10 b10", 0},
     /* a barrier shows the rollback, or the flush */
     {"b5 e7 b4 e8 b3 e9 b2", 0},
     {"b0 e1 f b0 e2 f b0 e3 f b0", 0},
