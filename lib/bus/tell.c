@@ -67,8 +67,11 @@ static void tell(struct evbus *bus, struct evb_slow *slow,
     struct evb_slow_news news;
     struct subject subject;
     while (evb_slow_next(slow, &news)) {
+        if (news.cause == EVB_SLOW_OUTAGE_QUIET)
+            continue;
         describe(slow->owner, &subject);
-        log_edge(bus, slow, &subject, &news);
+        if (news.cause == EVB_SLOW_OVERFLOW)
+            log_edge(bus, slow, &subject, &news);
         tell_event(bus, &subject, &news);
         evb_buf_fini(&subject.name);
     }

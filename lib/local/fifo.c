@@ -212,13 +212,12 @@ void evb_fill_unmark(bool marked, struct evb_metrics *metrics)
         atomic_fetch_sub(&metrics->full_backlogs, 1);
 }
 
-bool evb_slow_dropped(struct evb_slow *slow, int n, struct evb_fill fill,
-                      struct evb_metrics *metrics)
+static bool become_slow(struct evb_slow *slow, enum evb_slow_cause cause, struct evb_fill fill,
+                        struct evb_metrics *metrics)
 {
     bool begins = slow->state == EVB_SLOW_NOT;
-    if (!evb_slow_is(slow) && evb_fill_is_well(&fill))
-        return false; /* an event that is above the bound alone, or for which memory ran out */
     if (begins) {
+        slow->cause = cause;
         slow->began = (struct evb_slow_edge){fill.events, fill.bytes, evb_clock_rough_ms()};
         slow->dropped = 0;
         slow->state = EVB_SLOW_BEGUN;
@@ -228,8 +227,24 @@ bool evb_slow_dropped(struct evb_slow *slow, int n, struct evb_fill fill,
     } else if (slow->state == EVB_SLOW_MISSED) {
         slow->state = EVB_SLOW_BEGUN;
     }
+    return begins;
+}
+
+bool evb_slow_dropped(struct evb_slow *slow, int n, struct evb_fill fill,
+                      struct evb_metrics *metrics)
+{
+    if (!evb_slow_is(slow) && evb_fill_is_well(&fill))
+        return false; /* an event that is above the bound alone, or for which memory ran out */
+    bool begins = become_slow(slow, EVB_SLOW_OVERFLOW, fill, metrics);
     slow->dropped += n;
     return begins;
+}
+
+bool evb_slow_catch_up(struct evb_slow *slow, enum evb_slow_cause cause, struct evb_fill fill,
+                       struct evb_metrics *metrics)
+{
+    slow->lagging++;
+    return become_slow(slow, cause, fill, metrics);
 }
 
 bool evb_slow_taken(struct evb_slow *slow, struct evb_fill fill)
@@ -259,6 +274,7 @@ bool evb_slow_next(struct evb_slow *slow, struct evb_slow_news *news)
                                        .lasted_ms = slow->ended.at_ms - slow->began.at_ms};
         slow->state = EVB_SLOW_NOT;
     }
+    news->cause = slow->cause;
     pthread_mutex_unlock(slow->lock);
     return untold;
 }

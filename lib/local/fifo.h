@@ -84,6 +84,12 @@ enum evb_slow_state {
     EVB_SLOW_MISSED, /* it was, and nothing of it is told yet */
 };
 
+enum evb_slow_cause {
+    EVB_SLOW_OVERFLOW,
+    EVB_SLOW_OUTAGE,      /* it reads the rest of an outage; the caller logs that */
+    EVB_SLOW_OUTAGE_QUIET /* likewise, and without system events */
+};
+
 struct evb_fill { /* what waits, and what may */
     int64_t events, bytes, max_events, max_bytes;
 };
@@ -94,7 +100,8 @@ struct evb_slow_edge {
 };
 
 struct evb_slow_news {
-    bool over;                  /* false: it became slow */
+    bool over; /* false: it became slow */
+    enum evb_slow_cause cause;
     int64_t events, bytes;      /* that waited then */
     int64_t dropped, lasted_ms; /* over: since it became slow */
 };
@@ -106,6 +113,7 @@ struct evb_slow {
 
     /* under lock */
     enum evb_slow_state state;
+    enum evb_slow_cause cause;
     bool posted; /* `job` is in the loop's inbox */
     int lagging; /* subscriptions that read what they missed: it is slow until they have it */
     struct evb_slow_edge began, ended;
@@ -123,6 +131,9 @@ struct evb_slow *evb_slow_new(void *owner, pthread_mutex_t *lock);
 /* Lock held; true: there is an edge to be told when it is released. `fill` is what is left. */
 bool evb_slow_dropped(struct evb_slow *slow, int n, struct evb_fill fill,
                       struct evb_metrics *metrics);
+/* One more subscription lags, and makes the owner slow although it has room. */
+bool evb_slow_catch_up(struct evb_slow *slow, enum evb_slow_cause cause, struct evb_fill fill,
+                       struct evb_metrics *metrics);
 bool evb_slow_taken(struct evb_slow *slow, struct evb_fill fill);
 
 /* Is there room to go on? Pure. */

@@ -298,12 +298,25 @@ static int64_t queue_room(evbus_queue *queue, int64_t most)
 static void queue_lag(evbus_queue *queue, bool on)
 {
     pthread_mutex_lock(&queue->lock);
-    if (queue->slow)
+    if (queue->slow && (on || queue->slow->lagging > 0))
         queue->slow->lagging += on ? 1 : -1;
     bool edge = !on && queue->slow && evb_slow_taken(queue->slow, evb_queue_fill(queue));
     pthread_mutex_unlock(&queue->lock);
     if (edge)
         evb_queue_tell_edge(queue);
+}
+
+static bool queue_catch_up(evbus_queue *queue, enum evb_slow_cause cause)
+{
+    pthread_mutex_lock(&queue->lock);
+    if (!queue->slow)
+        queue->slow = evb_slow_new(queue, &queue->lock);
+    bool edge =
+        queue->slow && evb_slow_catch_up(queue->slow, cause, evb_queue_fill(queue), queue->metrics);
+    pthread_mutex_unlock(&queue->lock);
+    if (edge)
+        evb_queue_tell_edge(queue);
+    return edge;
 }
 
 static int64_t queue_bytes(evbus_queue *queue)
@@ -353,8 +366,8 @@ static int64_t queue_withdraw(evbus_queue *queue, const struct evb_withdrawal *w
     return count;
 }
 
-const struct evb_sub_queue evb_queue_door = {queue_push,  queue_room,  queue_lag,
-                                             queue_bytes, queue_ready, queue_withdraw};
+const struct evb_sub_queue evb_queue_door = {
+    queue_push, queue_room, queue_lag, queue_catch_up, queue_bytes, queue_ready, queue_withdraw};
 
 void evb_queue_answer(evbus_queue *queue, struct evb_answered *answer)
 {

@@ -64,6 +64,7 @@ struct evb_sub_queue {                                                        /*
     bool (*put)(evbus_queue *queue, struct evb_fifo_item item, unsigned how); /* false: no room */
     int64_t (*room)(evbus_queue *queue, int64_t most);
     void (*lag)(evbus_queue *queue, bool on);
+    bool (*catch_up)(evbus_queue *queue, enum evb_slow_cause cause);
     int64_t (*bytes)(evbus_queue *queue); /* its bound */
     void (*ready)(evbus_queue *queue,
                   evbus_sub *sub); /* with ack=explicit or parked events: it can start one */
@@ -271,6 +272,8 @@ int64_t evb_sub_max_bytes(const evbus_sub *sub); /* of its backlog or queue */
 void evb_sub_resize(evbus_sub *sub, int64_t events);
 /* It began to read what it missed, or has all of it. */
 void evb_sub_lag(evbus_sub *sub, bool on);
+/* Begins such a lag without an overflow. True: it, or its queue, has become slow now. */
+bool evb_sub_catch_up(evbus_sub *sub, enum evb_slow_cause cause);
 /* True: it kept the reference that was given. */
 bool evb_sub_deliver(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_thread *thread);
 /* To one after the other; the reference goes to the last. */

@@ -743,6 +743,21 @@ void evb_sub_lag(evbus_sub *sub, bool on)
         tell_edge(sub);
 }
 
+bool evb_sub_catch_up(evbus_sub *sub, enum evb_slow_cause cause)
+{
+    if (sub->deliver == EVB_DELIVER_QUEUE)
+        return sub->door->catch_up(sub->queue, cause);
+
+    pthread_mutex_lock(&sub->lock);
+    if (!sub->slow)
+        sub->slow = evb_slow_new(sub, &sub->lock);
+    bool edge = sub->slow && evb_slow_catch_up(sub->slow, cause, evb_sub_fill(sub), sub->metrics);
+    pthread_mutex_unlock(&sub->lock);
+    if (edge)
+        tell_edge(sub);
+    return edge;
+}
+
 void evb_sub_held_dropped(evbus_sub *sub, int n, int64_t size, unsigned how)
 {
     pthread_mutex_lock(&sub->lock);

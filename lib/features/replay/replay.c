@@ -53,6 +53,8 @@ static void let_go(struct evb_replay *replay)
     evb_list_remove(&replay->node);
     evb_list_remove(&replay->awake);
     evb_replay_set_replaying(replay, false);
+    if (!evb_bus_is_draining(bus_of(replay))) /* its queue may outlast it */
+        evb_replay_end_lag(replay);
     evb_sub_unref(replay->sub);
 }
 
@@ -287,14 +289,6 @@ static int64_t room(void *user)
     return events == 0 && progress->checkpoints && !progress->confirmed ? 1 : events;
 }
 
-static bool lags(const evbus_sub *sub)
-{
-    bool any = false;
-    EVB_REPLAY_EACH(sub, replay)
-        any = any || replay->lags;
-    return any;
-}
-
 static void on_live(void *user)
 {
     struct evb_replay *replay = user;
@@ -308,10 +302,7 @@ static void on_live(void *user)
     replay->polls = replay->polls || evb_replay_is_starved(replay);
     evb_replay_notice_gaps(replay);
     evb_position_store(&replay->unread, (struct evb_position){0, 0});
-    bool lagged = replay->lags;
-    replay->lags = false;
-    if (lagged && !lags(replay->sub))
-        evb_sub_lag(replay->sub, false);
+    evb_replay_end_lag(replay);
     if (replay->progress.checkpoints && !replay->polls)
         evb_replay_set_replaying(replay, false);
     if (replay->bookmark)
@@ -606,8 +597,8 @@ static void fall_behind(struct evb_replay *replay, const evbus_event *event)
     evb_replay_set_live_origin(replay);
     evb_progress_fall_behind(&replay->progress, event);
     evb_position_store(&replay->unread, event->position);
-    replay->lags = true;
-    evb_sub_lag(replay->sub, true);
+    if (evb_replay_begin_lag(replay))
+        evb_sub_lag(replay->sub, true);
     evb_replay_read_on(replay);
 }
 
@@ -925,6 +916,8 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
 
 static bool close_replays(struct evbus *bus, enum evb_close_phase phase)
 {
+    if (phase == EVB_CLOSE_CALLS)
+        evb_replay_abandon_recovery(bus);
     if (phase != EVB_CLOSE_DROP)
         return true;
     EVB_LIST_EACH(evb_replays_of(bus), node) {

@@ -1,7 +1,12 @@
 /* replay_recovery.c - see replay_recovery.h. */
 #include "features/replay/replay_recovery.h"
+#include "base/plural.h"
 #include "bus/receive.h"
+#include "bus/recover.h"
 #include "features/replay/replay_state.h"
+#include <stdio.h>
+
+enum { ANNOUNCED_MOST = 8 }; /* evbus.slow events for one recovery */
 
 /* A replay that is not LIVE has its own cursor, and notices that the bus has skipped entries. One
  * with checkpoints can be LIVE only in a recovery after a lack of memory, and has no limit. */
@@ -49,11 +54,76 @@ static void continue_recovery(struct evb_replay *replay)
     evb_replay_read_on(replay);
 }
 
+/* `announced` counts the events evbus.slow. */
+static void report_slow(struct evb_replay *replay, int *announced)
+{
+    enum evb_slow_cause cause =
+        *announced < ANNOUNCED_MOST ? EVB_SLOW_OUTAGE : EVB_SLOW_OUTAGE_QUIET;
+    replay->recovers = evb_replay_lists(replay->part->bus)->has_handed_over = true;
+    if (evb_replay_begin_lag(replay))
+        *announced += evb_sub_catch_up(replay->sub, cause);
+}
+
 void evb_replay_continue_recovery(struct evb_partition *part, bool prefers_gap)
 {
+    char first[EVB_TEXT_MAX + 1];
+    int count = 0, announced = 0;
     struct evb_walk walk = evb_registry_walk(&part->bus->registry);
     while (evb_walk_next(&walk))
-        EVB_REPLAY_EACH(walk.sub, replay)
-            if (replay->part == part && continues(replay, prefers_gap))
-                continue_recovery(replay);
+        EVB_REPLAY_EACH(walk.sub, replay) {
+            if (replay->part != part || !continues(replay, prefers_gap))
+                continue;
+            if (!replay->progress.checkpoints) {
+                if (count++ == 0)
+                    snprintf(first, sizeof first, "%s", walk.sub->entry->pattern);
+                report_slow(replay, &announced);
+            }
+            continue_recovery(replay);
+        }
+
+    if (count > 0)
+        evb_log(&part->bus->log, EVB_LOG_ROUTINE,
+                "%d %s slow (%s%s): the recovery has reached a default limit of recovery.*; "
+                "full=lag reads the rest from the history, and newer events wait",
+                count, evb_plural(count, "subscription is", "subscriptions are"), first,
+                count > 1 ? ", ..." : "");
+}
+
+/* The earliest time of an event that the subscription misses by closing; 0: none. A resumable one
+ * leaves the rest to its successor. */
+static int64_t abandoned_since_ms(const evbus_sub *sub)
+{
+    int64_t since_ms = 0;
+    EVB_REPLAY_EACH(sub, replay) {
+        int64_t ms = (int64_t)evb_position_load(&replay->unread).ms;
+        if (replay->recovers && !replay->bookmark && ms && (!since_ms || ms < since_ms))
+            since_ms = ms;
+    }
+    return since_ms;
+}
+
+void evb_replay_abandon_recovery(struct evbus *bus)
+{
+    if (!evb_replay_lists(bus)->has_handed_over)
+        return;
+    evb_replay_lists(bus)->has_handed_over = false;
+
+    char why[160];
+    struct evb_gap gap = {EVB_LOSS_LIMIT, why, 0, 0, -1, NULL};
+    int count = 0;
+    struct evb_walk walk = evb_registry_walk(&bus->registry);
+    while (evb_walk_next(&walk)) {
+        int64_t ms = abandoned_since_ms(walk.sub);
+        if (ms && (count++ == 0 || ms < gap.from_ms)) {
+            gap.from_ms = ms;
+            gap.to_ms = evb_recovery_gap_end_ms(evb_replay_recovery(evb_replay_of(walk.sub)));
+        }
+    }
+    if (count == 0)
+        return;
+
+    snprintf(why, sizeof why,
+             "the bus closed before %d subscription%s had caught up after an outage", count,
+             evb_plural(count, "", "s"));
+    evb_recover_gap(bus, &gap);
 }

@@ -8,5 +8,7 @@
 
 /* The hook `recovery_ends` of bus/feature.h. */
 void evb_replay_continue_recovery(struct evb_partition *part, bool prefers_gap);
+/* The bus is closing: reports one gap for all subscriptions that have not read those events. */
+void evb_replay_abandon_recovery(struct evbus *bus);
 
 #endif

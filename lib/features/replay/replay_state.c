@@ -85,6 +85,29 @@ void evb_replay_read_on(struct evb_replay *replay)
     evb_reader_start(&replay->reader);
 }
 
+static bool lags(const evbus_sub *sub)
+{
+    bool any = false;
+    EVB_REPLAY_EACH(sub, replay)
+        any = any || replay->lags;
+    return any;
+}
+
+bool evb_replay_begin_lag(struct evb_replay *replay)
+{
+    bool is_first = !lags(replay->sub);
+    replay->lags = true;
+    return is_first;
+}
+
+void evb_replay_end_lag(struct evb_replay *replay)
+{
+    bool lagged = replay->lags;
+    replay->lags = replay->recovers = false;
+    if (lagged && !lags(replay->sub))
+        evb_sub_lag(replay->sub, false);
+}
+
 void evb_replay_set_live_origin(struct evb_replay *replay)
 {
     if (!replay->planned && evb_position_is_none(replay->progress.origin))

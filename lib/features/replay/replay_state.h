@@ -37,6 +37,7 @@ struct evb_replay {
     const struct evb_replay_holder *holder; /* fixed after init; NULL: no checkpoint */
     bool planned;                           /* fixed after init; starts in the history, not live */
     bool lags;                              /* the lag was reported with evb_sub_lag() */
+    bool recovers;                          /* that lag continues the bus's recovery */
     bool awaits_time;     /* from=AGE: waits for the barrier that gives the server's time */
     bool starts_live;     /* resumable from now without a readable history; not a gap */
     bool may_expire;      /* expired=quiet, until the subscription has first caught up */
@@ -93,6 +94,7 @@ struct evb_replay_lists {
     /* Those that the next progress hook visits. The others are woken by what they wait for: their
      * channel, a reply, a connection or a heartbeat. */
     struct evb_node awake;
+    bool has_handed_over; /* a replay may have `recovers` set */
 };
 
 static inline struct evb_replay_lists *evb_replay_lists(const struct evbus *bus)
@@ -133,6 +135,10 @@ bool evb_replay_notice_gaps(struct evb_replay *replay);
 void evb_replay_share_reads(struct evb_replay *replay);
 /* Activates the replay, and starts reading at its cursor. */
 void evb_replay_read_on(struct evb_replay *replay);
+/* True: no other replay of the subscription lags, so the caller reports the lag. */
+bool evb_replay_begin_lag(struct evb_replay *replay);
+/* Reports the end of the subscription's lag, unless another of its replays still lags. */
+void evb_replay_end_lag(struct evb_replay *replay);
 /* A subscription that started live has no origin until it falls behind. If that happens during the
  * first handshake, the server's time is unknown, and a later call sets it. */
 void evb_replay_set_live_origin(struct evb_replay *replay);

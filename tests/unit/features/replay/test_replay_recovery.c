@@ -10,6 +10,7 @@
 #include "harness/soon.h"
 #include "harness/until.h"
 #include "redis/shard/access.h"
+#include <stdlib.h>
 
 enum { DEFAULT_LIMIT = 2, MISSED = 600, SUBS_MOST = 1010 };
 enum { OTHER, SELF }; /* the publishers, for the recorders */
@@ -306,8 +307,10 @@ static void on_closed(int error, void *result)
 START_TEST(closing_ends_the_reading)
 {
     int result = 1;
+    log_watch(NULL);
     open_at(real->url, NULL, NULL);
     struct recorder *got = add("t.*", "");
+    add("t.a", "");
     miss_events();
     await_hand_over();
 
@@ -316,6 +319,72 @@ START_TEST(closing_ends_the_reading)
     ck_assert_int_eq(result, 0);
     int handled = (int)recorder_received(got);
     recorder_expect_perfect(got, "the subscription", 1, &handled);
+    ck_assert_int_lt(handled, MISSED);
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 1);
+    ck_assert_int_eq(log_count("may be missing", "the bus closed before 2 subscriptions"), 1);
+}
+END_TEST
+
+static int count_event(evbus_sub *sub, evbus_event *event, void *count)
+{
+    (void)sub, (void)event;
+    ++*(int *)count;
+    return 0;
+}
+
+static bool health_has(const char *text)
+{
+    char *json = evbus_health_json(bus);
+    must(json != NULL);
+    bool has = strstr(json, text) != NULL;
+    free(json);
+    return has;
+}
+
+START_TEST(subscriptions_are_slow_meanwhile)
+{
+    enum { SUBS = 20, ANNOUNCED = 8 };
+    static int began, ended;
+    log_watch(NULL);
+    open_at(real->url, NULL, NULL);
+    for (int i = 0; i < SUBS; i++)
+        add("t.*", _i ? "deliver=workers" : "");
+    evbus_sub *begins = evbus_subscribe(bus, "evbus.slow", "", count_event, &began);
+    evbus_sub *ends = evbus_subscribe(bus, "evbus.slow_end", "", count_event, &ended);
+    miss_events();
+    await_hand_over();
+
+    for (int i = 0; i < SUBS; i++)
+        ck_assert_int_eq(evbus_sub_stat(subscribers[i].sub, "slow"), 1);
+    ck_assert(health_has("\"states\":[\"slow\"]") && health_has("\"status\":\"healthy\""));
+    ck_assert_int_eq(log_count("slow"), 1);
+    ck_assert_int_eq(log_count("20 subscriptions are slow", "t.*"), 1);
+
+    for (int i = 0; i < SUBS; i++)
+        RUN_UNTIL(evbus_sub_stat(subscribers[i].sub, "slow") == 0);
+    RUN_UNTIL(ended >= ANNOUNCED);
+    expect_all(&subscribers[0].got);
+    ck_assert(began == ANNOUNCED && ended == ANNOUNCED);
+    evbus_unsubscribe(begins);
+    evbus_unsubscribe(ends);
+    ck_assert_int_eq(log_count("slow"), 1);
+}
+END_TEST
+
+START_TEST(queue_is_slow_until_its_subscriptions_catch_up_or_end)
+{
+    open_at(real->url, NULL, NULL);
+    struct recorder *got = add("t.*", "resumable=yes");
+    evbus_sub *leaves = evbus_queue_subscribe(queue, "u.*", "", 0);
+    RUN_UNTIL(evbus_sub_wait(leaves, 0) == 0);
+    await_live();
+    miss_events();
+    await_hand_over();
+
+    ck_assert_int_eq(evbus_queue_stat(queue, "slow"), 1);
+    evbus_unsubscribe(leaves);
+    expect_all(got);
+    RUN_UNTIL(evbus_queue_stat(queue, "slow") == 0);
 }
 END_TEST
 
@@ -407,6 +476,8 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, own_events_arrive_once_and_in_order, 0, 2);
     tcase_add_test(tests, requests_are_answered_meanwhile);
     tcase_add_test(tests, closing_ends_the_reading);
+    tcase_add_loop_test(tests, subscriptions_are_slow_meanwhile, 0, 2);
+    tcase_add_test(tests, queue_is_slow_until_its_subscriptions_catch_up_or_end);
     tcase_add_test(tests, subscriptions_on_the_loop_share_their_reads);
     tcase_add_test(tests, needs_no_further_permission);
     tcase_add_test(tests, partitions_continue_separately);
