@@ -3,8 +3,9 @@
 #include "base/clock.h"
 #include "local/lanes.h"
 
-enum { CRASHES_LEAST = 2 };  /* a single kill usually has another cause */
-enum { CAREFUL_MS = 10000 }; /* a program may wait for several events before it completes any */
+enum { CRASHES_LEAST = 2 };    /* a single kill usually has another cause */
+enum { CAREFUL_MS = 10000 };   /* a program may wait for several events before it completes any */
+enum { LAST_CALL_MS = 60000 }; /* then, for a running call, which may be waiting in the same way */
 
 static bool is_saved(struct evb_replay *replay)
 {
@@ -25,7 +26,10 @@ static bool is_in_worker(evbus_sub *sub)
  * would point to that call's event. A worker completes its event before it leaves. */
 static bool may_end(struct evb_replay *replay)
 {
-    if (evb_clock_mono_ms() < replay->careful.until_ms && !evb_progress_is_live(&replay->progress))
+    int64_t overdue_ms = evb_clock_mono_ms() - replay->careful.until_ms;
+    if (overdue_ms >= LAST_CALL_MS)
+        return true;
+    if (overdue_ms < 0 && !evb_progress_is_live(&replay->progress))
         return false;
     return !is_in_worker(replay->sub) &&
            (is_saved(replay) || !evb_progress_has_checkpoint(&replay->progress));

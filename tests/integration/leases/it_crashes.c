@@ -1,5 +1,6 @@
 /* it_crashes.c - finding and passing the event that crashes a durable subscription or leader. As
  * "it_crashes serve SOCKET OPTIONS FIRST", this program is the service. */
+#include "features/replay/replay_state.h"
 #include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/program.h"
@@ -15,7 +16,7 @@
 #define WAIT suite_patience(SOON)
 
 enum { CAUSE = 30, EVENTS = 60, CRASHED = 9, RUNS_MOST = 20 };
-enum { CAREFUL_MS = 10000 }; /* as in replay_careful.c */
+enum { CAREFUL_MS = 10000, LAST_CALL_MS = 60000 }; /* as in replay_careful.c */
 
 static const struct service {
     const char *kind, *options;
@@ -193,6 +194,39 @@ START_TEST(proper_end_resets_the_count)
 }
 END_TEST
 
+static int wait_for_second_call(evbus_sub *sub, evbus_event *event, void *count)
+{
+    handle_count(sub, event, count);
+    return until_count(count, 2, 2 * SOON) ? 0 : -1;
+}
+
+static void let_time_run_out(int result, void *sub)
+{
+    (void)result;
+    evb_replay_of(sub)->careful.until_ms -= CAREFUL_MS + LAST_CALL_MS;
+}
+
+START_TEST(call_that_waits_for_a_later_event_is_released)
+{
+    static atomic_int calls;
+    const struct service *service = &services[1];
+    begin("no");
+    for (int runs = 0; crashes() < 2; runs++) {
+        ck_assert_int_lt(runs, RUNS_MOST);
+        hold(service, false);
+    }
+    publish(1, 2);
+    evbus *bus = server_bus(server, "workers", "2", "redis.ping.interval", "100ms", NULL);
+    evbus_sub *sub = must_subscribe(bus, "order.*", service->options, wait_for_second_call, &calls);
+    expect_count(&calls, 1, SOON);
+
+    must(evbus_flush_async(bus, let_time_run_out, sub) == 0); /* runs it on the loop */
+    expect_count(&calls, 2, SOON);
+    bus_end(bus);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     if (argc == 5 && strcmp(argv[1], "serve") == 0)
@@ -202,5 +236,6 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, move_next_passes_exactly_the_cause, 120,
                    sizeof services / sizeof services[0]);
     suite_add_loop(suite, NULL, proper_end_resets_the_count, 60, 2);
+    suite_add(suite, NULL, call_that_waits_for_a_later_event_is_released, 120);
     return suite_run(suite, argc, argv);
 }
