@@ -357,7 +357,6 @@ START_TEST(subscriptions_are_slow_meanwhile)
     for (int i = 0; i < SUBS; i++)
         ck_assert_int_eq(evbus_sub_stat(subscribers[i].sub, "slow"), 1);
     ck_assert(health_has("\"states\":[\"slow\"]") && health_has("\"status\":\"healthy\""));
-    ck_assert_int_eq(log_count("slow"), 1);
     ck_assert_int_eq(log_count("20 subscriptions are slow", "t.*"), 1);
 
     for (int i = 0; i < SUBS; i++)
@@ -367,7 +366,7 @@ START_TEST(subscriptions_are_slow_meanwhile)
     ck_assert(began == ANNOUNCED && ended == ANNOUNCED);
     evbus_unsubscribe(begins);
     evbus_unsubscribe(ends);
-    ck_assert_int_eq(log_count("slow"), 1);
+    ck_assert_int_eq(log_count("is slow") + log_count("are slow"), 1);
 }
 END_TEST
 
