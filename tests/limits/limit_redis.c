@@ -48,9 +48,10 @@ static void *publish_through_outage(void *own_source)
     return NULL;
 }
 
+/* With appendfsync everysec and a busy disk, a killed Redis loses acknowledged events. */
 START_TEST(threads_share_a_bus_and_keep_their_order)
 {
-    struct server *server = server_start("appendonly yes\n");
+    struct server *server = server_start("appendonly yes\nappendfsync always\n");
     struct tally tally = {.handler_us = HANDLER_US};
     struct source sources[SOURCES];
     pthread_t threads[SOURCES];
