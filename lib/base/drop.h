@@ -47,7 +47,8 @@ enum evb_flush_loss {
     X(UNCONFIRMED, unknown, UNKNOWN, UNANSWERED, UNCONFIRMED)                                      \
     X(BATCH, batched_dropped, FAILED, ERROR, SETTLED)
 
-/* On the way to a handler: the cause and its statistic. */
+/* On the way to a handler: the cause and its statistic. Failures of handlers come last, from
+ * STILL_FAILING on; only their log lines have a correlation id. */
 #define EVB_INCOMING_DROPS(X)                                                                      \
     X(BACKLOG_FULL, dropped)                                                                       \
     X(TOO_LARGE, dropped)                                                                          \

@@ -58,8 +58,8 @@ bench: | $(B)/deps.ok
 bench-programs: $(addprefix $(B)/bench/,$(BENCH) \
 	$(if $(filter bench-programs,$(MAKECMDGOALS)),$(BENCH_PEERS)))
 
-# Instructions, Redis's commands and the library's size against tests/bench/counts.txt, or COUNTS=FILE. After a change
-# that is meant to cost something, bench-baseline writes that file anew: commit it with the change.
+# Instructions, Redis's commands, a bus's memory and the library's size against tests/bench/counts.txt, or COUNTS=FILE.
+# After a change that is meant to cost something, bench-baseline writes that file anew: commit it with the change.
 # timers.sh compares two sizes, and needs no baseline.
 bench-check bench-baseline: | $(B)/deps.ok
 	@for need in valgrind redis-server; do command -v $$need >/dev/null || { \

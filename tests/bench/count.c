@@ -2,6 +2,7 @@
  * count.c - the paths whose instructions `make bench-check` counts, by counts.sh under valgrind:
  *   count          their names
  *   count NAME     goes that way COUNTED times, and tells valgrind when
+ *   count memory   prints the bytes that opening a local bus allocates
  */
 #include "event/bundle.h"
 #include "event/codec.h"
@@ -262,8 +263,29 @@ static void follow(const struct path *path)
     evbus_free(bus);
 }
 
+/* Per thread, because the loop allocates at times of its own. */
+static _Thread_local size_t allocated_bytes;
+
+static void *counting_malloc(size_t size)
+{
+    allocated_bytes += size;
+    return malloc(size);
+}
+
+static void print_bus_bytes(void)
+{
+    evbus_set_allocator(counting_malloc, realloc, free);
+    bus = evbus_open(NULL);
+    if (!bus)
+        probe_fail("opening: %s", evbus_last_error());
+    printf("bus-bytes %zu\n", allocated_bytes);
+    evbus_free(bus);
+}
+
 int main(int argc, char **argv)
 {
+    if (argc > 1 && !strcmp(argv[1], "memory"))
+        print_bus_bytes();
     for (size_t i = 0; i < PATHS; i++) {
         if (argc == 1)
             puts(paths[i].name);

@@ -2,6 +2,7 @@
 # Compares figures that the machine's load does not change with COUNTS, a file of "name value" lines:
 #   PATH           instructions for one event on a path without I/O, under valgrind (count.c)
 #   commands-KIND  commands that Redis runs for an event, listing or heartbeat (commands.c); no increase is allowed
+#   bus-bytes      memory that opening a local bus allocates (count.c)
 #   library-bytes  size of the stripped shared library
 # Called by `make bench-check`; by `make bench-baseline` with --renew, to write that file. B is the build folder, CC and
 # CFLAGS built it.
@@ -45,6 +46,7 @@ count_all() {
         echo "$path $instructions"
     done
     count_commands
+    "$B/bench/count" memory
     strip -o "$tmp/stripped" "$B/libevbus.so"
     echo "library-bytes $(wc -c <"$tmp/stripped")"
 }
