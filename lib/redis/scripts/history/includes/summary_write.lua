@@ -125,7 +125,7 @@ end
 
 local function pause_summary(position) paused_until = position end
 
--- Reads on towards the end of the run's block, within so many bytes. Returns whether the block has more to read.
+-- Summarizes the rest of the run's block, until it has read `allowance` bytes. Returns whether the block has more.
 local function read_on(allowance)
   local last_block, page = block, newest_large >= oldest_number and 1 or 16
   while may_write and link and link >= oldest_number and block == last_block do
