@@ -5,7 +5,8 @@ failures=''
 
 select_stages() { # select_stages NAME...: all that exist. Exits if STAGES names another.
     local name
-    selected_stages=${STAGES:-$*}
+    selected_stages=$(xargs <<<"${STAGES-}")
+    selected_stages=${selected_stages:-$*}
     unset STAGES # some tests run stages themselves
     for name in $selected_stages; do
         if [[ " $* " != *" $name "* ]]; then

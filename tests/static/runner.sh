@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # What tests/run.sh and tests/flaky.sh print and count, with scripts in place of test programs; what tests/pauses.py
-# stops; the number of CPUs.
+# stops; what the make targets select; the number of CPUs.
 set -u
 . tests/harness/check.sh
 . tests/harness/servers.sh
@@ -224,6 +224,20 @@ check 'a failed background stage prints its output, and fails the run' fails_in_
 release_runs() { STAGES=$1 tests/release.sh echo make 2>&1 | grep -oE '^make .*|no stage "\w+"'; }
 check 'STAGES selects release checks' diff <(echo make check-hiredis NEWEST=all) <(release_runs check-hiredis)
 check 'an unknown stage is refused before any runs' diff <(echo 'no stage "san"') <(release_runs 'abicheck san')
+check 'a blank STAGES selects all' diff <(release_runs '') <(release_runs ' ')
+
+plain_make() { env -u MAKEFLAGS -u ONLY make --no-print-directory B="$work/build" "$@"; }
+lint_part() { plain_make --eval "lint-part: ; @echo '[\$(LINT)]'" "$@" lint-part; }
+check 'make lint runs all linters, unless LINT selects some' diff <(printf '[]\n[style]\n') <(lint_part && lint_part LINT=style)
+
+builds_and_selects() { # builds_and_selects TARGET: in a dry run, with an empty build folder
+    plain_make -n "$1" ONLY=test_buf/some_case >"$work/output" 2>&1
+    grep -qE -- '-o \S+/test_buf ' "$work/output" || ! echo 'It does not build the program.' || return
+    grep -qE '\.sh test_buf/some_case$' "$work/output" || ! echo 'It does not run only that case.'
+}
+for target in check check-{only,flaky,realtime,variants,full-size,unsharded,servers,compat,beside} coverage; do
+    check "make $target builds and runs what ONLY names" builds_and_selects "$target"
+done
 
 judges_server() { # judges_server STATUS PROGRAM: as check-servers does, for a server that is known to fail `fails`
     B=$work tests/run.sh "$2" | awk -v server=old -f tests/variants/servers/failures.awk <(echo 'old fails/b a reason') -

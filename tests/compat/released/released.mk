@@ -87,7 +87,7 @@ $(TYPES_TESTS:%=$(B)/%): $(B)/types_%: tests/compat/released/types.sh | $(RB)/%/
 
 COMPAT_CHOICE = $(or $(ONLY),$(COMPAT_TESTS) $(call of_tested_releases,$(BINDING_TESTS) $(TYPES_TESTS)))
 check-compat: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) $(COMPAT_CHOICE:%=$(B)/%)
+	+@$(MAKE_ALL) $(addprefix $(B)/,$(call programs_of,$(COMPAT_CHOICE)))
 	@$(BUILT_WITH) EVB_TEST_JOBS=$${EVB_TEST_JOBS-$(CPUS)} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600} \
 	tests/run.sh $(COMPAT_CHOICE)
 .PHONY: check-compat

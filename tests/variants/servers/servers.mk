@@ -3,7 +3,8 @@ SERVER_TESTS = $(basename $(notdir $(shell grep -lE '(server|sentinels)_(start|p
 	$(INTEGRATION_SRC) $(UNIT_SRC))))
 
 check-servers: | $(AFTER_DEPS)
-	+@$(MAKE_ALL) -s $(SERVER_TESTS:%=$(B)/%) all
-	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} $(SKIP_REALTIME) tests/variants/servers.sh $(SERVER_TESTS)
+	+@$(MAKE_ALL) -s $(if $(ONLY),only-programs,$(SERVER_TESTS:%=$(B)/%) all)
+	@$(BUILT_WITH) EVB_TEST_SCALE=$${EVB_TEST_SCALE-10} $(SKIP_REALTIME) \
+	tests/variants/servers.sh $(or $(ONLY),$(SERVER_TESTS))
 
 .PHONY: check-servers
