@@ -1,4 +1,5 @@
 /* it_loss.c - each way to drop an accepted event has its count and its log line. */
+#include "bus/drops.h"
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/must.h"
@@ -6,6 +7,7 @@
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <poll.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -243,6 +245,38 @@ START_TEST(full_queue_is_logged_once_a_second)
     ck_assert_int_le(atomic_load(&lines), 1 + (now_us() - began_us) / 900000);
     evbus_unsubscribe(sub);
     evbus_queue_free(queue);
+}
+END_TEST
+
+static void *flush_until_released(void *unused)
+{
+    while (!atomic_load(&released))
+        evb_drops_flush(bus);
+    return unused;
+}
+
+/* Only the lines that name the queue are counted. Flushing bypasses the rate limit. */
+START_TEST(drops_during_logging_keep_their_detail)
+{
+    enum { BURSTS = 50000, BURST = 3 };
+    pthread_t logger;
+    watch(bus_with(NULL), "full backlog of the queue for t", "size=");
+    watched_queue = evbus_queue_open(bus, "size=1");
+    watched_sub = evbus_queue_subscribe(watched_queue, "t", NULL, 0);
+    publish(1);
+
+    ck_assert_int_eq(pthread_create(&logger, NULL, flush_until_released, NULL), 0);
+    for (int i = 0; i < BURSTS; i++) {
+        publish(BURST);
+        evb_drops_flush(bus);
+    }
+    atomic_store(&released, 1);
+    pthread_join(logger, NULL);
+
+    evbus_unsubscribe(watched_sub);
+    watched_sub = NULL;
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(events, BURSTS * BURST);
 }
 END_TEST
 
@@ -805,6 +839,7 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, end_of_an_outage_is_a_warning_too, 120);
     suite_add_loop(suite, NULL, full_backlog, 120, 2);
     suite_add(suite, NULL, full_queue_is_logged_once_a_second, 120);
+    suite_add(suite, NULL, drops_during_logging_keep_their_detail, 120);
     suite_add_loop(suite, NULL, unsubscribing_a_handler, 120, 2);
     suite_add_loop(suite, NULL, unsubscribing_from_a_queue, 120, 3);
     suite_add_loop(suite, NULL, quiet_queue_only_counts_its_discards, 120, 3);
