@@ -88,6 +88,8 @@ static void end(void)
     recorder_fini(&handled);
 }
 
+enum { JOBS_PER_OTHER = 50 };
+
 /* Events of another type come in between. */
 static void publish_from(evbus *bus, int count, int padding)
 {
@@ -99,7 +101,7 @@ static void publish_from(evbus *bus, int count, int padding)
         ck_assert_int_eq(evbus_event_set_attr(event, "customer", customer), 0);
         must(evbus_publish_event(bus, event, 0) > 0);
         evbus_event_unref(event);
-        if (total % 50 == 1)
+        if (total % JOBS_PER_OTHER == 1)
             ck_assert_int_gt(bus_publish(bus, "other", "{}"), 0);
         if (i % 5000 == 4999 || i == count - 1)
             must(evbus_flush(bus, suite_patience(SOON)) == 0);
@@ -641,7 +643,13 @@ static void await_uncopied(long long most)
         ck_assert_msg(wait_more(&wait), "%lld events are not copied", uncopied());
 }
 
-/* More than 8 MiB wait for their keys in the end. */
+static long long with_other_events(long long jobs)
+{
+    return jobs + jobs / JOBS_PER_OTHER;
+}
+
+/* More than 8 MiB wait for their keys in the end. Each step waits until the history has room for
+ * the next one, so that the verdict does not depend on when the worker's loop runs. */
 START_TEST(a_hung_handler_loses_nothing)
 {
     atomic_int is_held = 1;
@@ -651,7 +659,8 @@ START_TEST(a_hung_handler_loses_nothing)
     while (total < (kind->is_ordered ? 3 : 2) * HISTORY_EVENTS) {
         publish_from(publisher, STEP, PADDING);
         long long live = kind->is_ordered ? 0 : total - 2 * WINDOW;
-        await_uncopied(live < HISTORY_EVENTS - STEP ? HISTORY_EVENTS - STEP - live : 0);
+        long long most = HISTORY_EVENTS - with_other_events(live + STEP);
+        await_uncopied(most > 0 ? most : 0);
     }
     long long left = uncopied(); /* a paced copy can also finish before 8 MiB are blocked */
     ck_assert_msg(left == 0 || left > HISTORY_EVENTS / 2, "only %lld events are uncopied", left);
