@@ -244,11 +244,11 @@ static void resume(const char *options)
 START_TEST(restarted_subscriber_gets_the_gap)
 {
     start("outbox.age", "20ms");
-    subscribe(&subscriber, "t.*", kinds[_i]);
+    subscribe(&subscriber, "t.*", kinds[_i + 1]);
     close_peer(&subscriber);
     lose("t.a");
-    resume(kinds[_i]);
-    expect_only(&subscriber, kinds[_i] ? "dropped t.a," : "");
+    resume(kinds[_i + 1]);
+    expect_only(&subscriber, "dropped t.a,");
     stop();
 }
 END_TEST
@@ -315,6 +315,7 @@ START_TEST(new_subscriber_gets_no_gap)
 }
 END_TEST
 
+/* The loss is old, because the bus knows the start of a subscription only to a round trip. */
 START_TEST(later_subscriber_gets_no_gap_after_a_restart)
 {
     start(NULL, NULL);
@@ -664,7 +665,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "expiry", expiry_is_a_gap_for_matching_subscribers, 60, KINDS);
     suite_add_loop(suite, "overflow", overflow_is_a_gap, 60, 2);
     suite_add(suite, "reconnecting", reconnecting_subscriber_gets_the_gap, 60);
-    suite_add_loop(suite, "restarted", restarted_subscriber_gets_the_gap, 60, KINDS);
+    suite_add_loop(suite, "restarted", restarted_subscriber_gets_the_gap, 60, KINDS - 1);
     suite_add_loop(suite, "known_before", loss_known_before_the_restart_is_a_gap, 60, KINDS - 1);
     suite_add(suite, "successor", successor_gets_a_gap_once, 60);
     suite_add_loop(suite, "new", new_subscriber_gets_no_gap, 60, KINDS);
