@@ -86,6 +86,19 @@ START_TEST(after_an_outage)
 }
 END_TEST
 
+START_TEST(all_follow_a_failover)
+{
+    struct sentinels all;
+    sentinels_start(&all, NULL);
+    open_all("sentinel.hosts", all.hosts);
+    sentinels_fail_over(&all);
+    for (int i = 0; i < BUSES; i++)
+        expect_stat(bus[i], "connects", 2, SOON);
+    close_all();
+    sentinels_end(&all);
+}
+END_TEST
+
 START_TEST(after_a_failover)
 {
     struct sentinels all;
@@ -101,7 +114,8 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("herd");
-    suite_add(suite, "after_an_outage", after_an_outage, 120);
-    suite_add(suite, "after_a_failover", after_a_failover, 120);
+    suite_add(suite, NULL, all_follow_a_failover, 120);
+    suite_add_realtime(suite, "after_an_outage", after_an_outage, 120);
+    suite_add_realtime(suite, "after_a_failover", after_a_failover, 120);
     return suite_run(suite, argc, argv);
 }

@@ -758,7 +758,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "successor", successor_in_the_same_process_waits_for_the_checkpoint, 60,
                    2);
     suite_add_loop(suite, "window", waiting_inputs_leave_the_window, 60, 2);
-    suite_add(suite, "lease", waiting_job_neither_times_out_nor_is_taken_over, 60);
+    suite_add_realtime(suite, "lease", waiting_job_neither_times_out_nor_is_taken_over, 60);
     suite_add(suite, "own", job_waits_only_for_its_own_follow_ups, 60);
     suite_add(suite, "cause", completed_cause_does_not_replace_the_input, 60);
     suite_add_loop(suite, "overflow", input_is_redelivered_after_an_overflow, 60, KINDS);
