@@ -280,6 +280,32 @@ START_TEST(drops_during_logging_keep_their_detail)
 }
 END_TEST
 
+/* The loop is held, so only the flushes log. */
+START_TEST(line_says_whether_others_have_dropped_events)
+{
+    static atomic_int is_held;
+    watch(bus_with(NULL), "full backlog of the queue for t", " (and others)");
+    watched_queue = evbus_queue_open(bus, "size=1");
+    watched_sub = evbus_queue_subscribe(watched_queue, "t", NULL, 0);
+    evbus_queue *other = evbus_queue_open(bus, "size=1");
+    evbus_sub *sub = evbus_queue_subscribe(other, "u", NULL, 0);
+    bus_publish(bus, "u", "1");
+    bus_hold_loop(bus, &is_held);
+
+    publish(3);
+    bus_publish(bus, "u", "1");
+    evb_drops_flush(bus);
+    ck_assert_int_eq(events, 3);
+    publish(2);
+    evb_drops_flush(bus);
+    ck_assert_int_eq(lines, 1);
+
+    atomic_store(&is_held, 0);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(other);
+}
+END_TEST
+
 static int unsubscribe_when_released(evbus_sub *sub, evbus_event *event, void *user)
 {
     hold(sub, event, user);
@@ -840,6 +866,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, full_backlog, 120, 2);
     suite_add(suite, NULL, full_queue_is_logged_once_a_second, 120);
     suite_add(suite, NULL, drops_during_logging_keep_their_detail, 120);
+    suite_add(suite, NULL, line_says_whether_others_have_dropped_events, 120);
     suite_add_loop(suite, NULL, unsubscribing_a_handler, 120, 2);
     suite_add_loop(suite, NULL, unsubscribing_from_a_queue, 120, 3);
     suite_add_loop(suite, NULL, quiet_queue_only_counts_its_discards, 120, 3);
