@@ -308,7 +308,7 @@ END_TEST
 START_TEST(new_subscriber_gets_no_gap)
 {
     start(NULL, NULL);
-    plant_record(now_ms() - 300000);
+    plant_record(now_ms() - 30000);
     subscribe(&subscriber, "t.*", kinds[_i]);
     expect_only(&subscriber, "");
     stop();
