@@ -207,6 +207,7 @@ static int keep(evbus_sub *sub, evbus_event *event, void *user)
 START_TEST(behind_many)
 {
     atomic_int kept = 0;
+    reclaim = "10s"; /* the holder must not seem dead after a pause */
     begin(NULL);
     evbus *holder = open_quick("bus.mode", "hybrid"), *worker = open_quick("bus.mode", "hybrid");
     evbus_sub *sub = bus_subscribe(holder, "job", "group=g size=600", keep, &kept);
