@@ -5,7 +5,10 @@ PYTHON ?= python3
 # Linked statically, so the library needs only libc and OpenSSL. With CARRY= it uses the system's copies.
 CARRY := hiredis libevent
 installed_file = $(firstword $(wildcard $1))
-archive_of = $(call installed_file,$(shell $(PKG_CONFIG) --variable=libdir $1)/$2 $(filter /%,$(shell $(CC) -print-file-name=$2)))
+# If set, the archives come only from this folder. Even with --sysroot, a native compiler finds the build machine's first.
+ARCHIVE_DIR :=
+system_archives = $(shell $(PKG_CONFIG) --variable=libdir $1)/$2 $(filter /%,$(shell $(CC) -print-file-name=$2))
+archive_of = $(call installed_file,$(if $(ARCHIVE_DIR),$(ARCHIVE_DIR)/$2,$(call system_archives,$1,$2)))
 LICENCE_ROOT :=
 licence_of = $(call installed_file,$(addprefix $(LICENCE_ROOT)/usr/share/,licenses/$1/COPYING licenses/$1/LICENSE doc/$2/copyright))
 ARCHIVE_hiredis = $(call archive_of,hiredis,libhiredis.a)

@@ -15,7 +15,7 @@ $(PROCESSORS:%=portable-library-%): portable-library-%:
 	$(call say,GET,libraries for $*)pkgconfig/portable/unpack.sh $(MANYLINUX)/$*/debian $* base-files libc6-dev $(CARRIED_DEBS)
 	+@PKG_CONFIG_PATH= PKG_CONFIG_SYSROOT_DIR=$(SYSROOT) PKG_CONFIG_LIBDIR=$(SYSROOT)/usr/lib/$*-linux-gnu/pkgconfig \
 		$(MAKE_ALL) B=$(MANYLINUX)/$* CC='$*-linux-gnu-gcc --sysroot=$(SYSROOT)' OBJCOPY=$*-linux-gnu-objcopy \
-		CARRY='$(CARRY) libssl libcrypto' LICENCE_ROOT=$(SYSROOT) carried
+		CARRY='$(CARRY) libssl libcrypto' ARCHIVE_DIR=$(SYSROOT)/usr/lib/$*-linux-gnu LICENCE_ROOT=$(SYSROOT) carried
 	@grep -F $(CARRIED_DEBS:%=-e %) $(MANYLINUX)/$*/debian/versions >$(MANYLINUX)/$*/carried/libs/VERSIONS
 
 portable-packages: $(PROCESSORS:%=portable-library-%)
