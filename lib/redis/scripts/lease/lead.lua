@@ -5,7 +5,7 @@
 --        before, no new one), "look" (takes only a released one) or "leave", lease (ms), how long the key is listed
 --        (ms), the highest token that the caller has seen, its channel, what candidates receive when the holder leaves,
 --        {name of a checkpoint, its new value or "" (unchanged), the times of its polls or "" (unchanged)}...
--- reply  {1 (still the holder) or 2 (the new holder), fencing token, how long ago the previous holder renewed it
+-- reply  {1 (STILL_HOLDER) or 2 (NEW_HOLDER), fencing token, how long ago the previous holder renewed it
 --        (ms; 0: unknown), for a new holder the result of eviction.lua or "", the id of an event to skip
 --        (skip_event.lua) or "", checkpoints (if missing, see witness.lua)..., if the leader's name has
 --        polls, their times for each checkpoint (polls.lua)..., the highest new count of crashes.lua if it exceeds 1};
@@ -26,9 +26,11 @@ local me, mode, length, key_ttl = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
 allow_oom(lease)
 local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed', 'skip', 'released', 'polls', 'successor')
-local holder, left, existed = row[1], tonumber(row[2] or '0') - now, row[3]
-local token, renewed_ago = tonumber(row[3] or '0'), now - tonumber(row[4] or now)
+local holder, left, stored_token = row[1], tonumber(row[2] or '0') - now, row[3]
+local existed, token, renewed_ago = stored_token, tonumber(stored_token or '0'), now - tonumber(row[4] or now)
+local skip_request, released_token, poll_series, successor = row[5], row[6], row[7], row[8]
 local OUTCOME, POLICY, SKIP = 1, 4, 5 -- in the reply to a holder
+local STILL_HOLDER, NEW_HOLDER = 1, 2 -- its outcomes
 
 local function next_token() return math.max(token + 1, now, seen_token + 1) end
 
@@ -72,8 +74,8 @@ local function hold_or_release()
   else
     redis.call('HSET', lease, 'owner', me, 'until', whole(now + length), 'fence', whole(token), 'renewed', whole(now))
   end
-  local reply = {continues and 1 or 2, token, continues and 0 or renewed_ago, '', ''}
-  local is_change, oldest, has_polls = not continues or mode == 'leave', nil, row[7]
+  local reply = {continues and STILL_HOLDER or NEW_HOLDER, token, continues and 0 or renewed_ago, '', ''}
+  local is_change, oldest, has_polls = not continues or mode == 'leave', nil, poll_series
   for i = 8, #ARGV, 3 do
     local field, checkpoint = 'place:' .. ARGV[i], continues and ARGV[i + 1] ~= '' and ARGV[i + 1]
     if checkpoint and redis.call('HSET', lease, field, checkpoint) == 1 then is_change = true end
@@ -89,7 +91,7 @@ local function hold_or_release()
   end
   if has_polls then
     --@include lease/includes/polls.lua
-    exchange_poll_times(row[7], row[3], continues)
+    exchange_poll_times(poll_series, stored_token, continues)
   end
   renew_key(lease, key_ttl)
   if is_change then
@@ -109,14 +111,14 @@ if holder and holder ~= me and left > 0 then
   return wait_as_candidate(holder, mode == 'look' and math.max(left, length) or left)
 end
 if mode == 'leave' and holder ~= me and existed then return {0, '', token, 0} end
-local is_released = existed and not holder and row[6] == whole(token) -- so no holder can return
+local is_released = existed and not holder and released_token == whole(token) -- so no holder can return
 if mode == 'look' and holder ~= me and not is_released then return wait_as_candidate('', length) end
 if mode == 'careful' and (rolled_back or not existed) then return wait_as_candidate('', length) end
 local reply = hold_or_release()
-if reply[OUTCOME] == 2 or mode == 'leave' or row[8] == me then
+if reply[OUTCOME] == NEW_HOLDER or mode == 'leave' or successor == me then
   --@include lease/includes/crashes.lua
   -- `successor` has taken over after a crash. It also counts for subscriptions that join after its election.
-  local follows_crash = mode ~= 'leave' and (reply[OUTCOME] == 1 or is_crash(holder))
+  local follows_crash = mode ~= 'leave' and (reply[OUTCOME] == STILL_HOLDER or is_crash(holder))
   local most = 0
   for i = 8, #ARGV, 3 do
     local field = 'crashed:' .. ARGV[i]
@@ -128,14 +130,14 @@ if reply[OUTCOME] == 2 or mode == 'leave' or row[8] == me then
   end
   if not follows_crash then
     forget_crashes(lease, 'successor')
-  elseif row[8] ~= me then
+  elseif successor ~= me then
     redis.call('HSET', lease, 'successor', me)
   end
   if most > 1 then reply[#reply + 1] = most end
 end
-if row[5] and reply[OUTCOME] == 1 then
+if skip_request and reply[OUTCOME] == STILL_HOLDER then
   --@include lease/includes/skip_request.lua
-  local state, id = read_skip_request(row[5])
+  local state, id = read_skip_request(skip_request)
   if state == 'asked' then reply[SKIP] = id end
 end
 if mode == 'leave' then

@@ -10,6 +10,7 @@
 
 --@include includes/ids.lua
 --@include includes/match.lua
+--@include lease/includes/lease_fields.lua
 local function split_name(name)
   local pattern, number = string.match(name, '^(.-) (%d+)$')
   return pattern or name, number
@@ -34,13 +35,7 @@ local function may_inherit(name, own, other, checkpoint)
 end
 
 local function read_unused()
-  local fields, cursor = {}, '0'
-  repeat
-    local page = redis.pcall('HSCAN', lease, cursor, 'COUNT', 512)
-    if page.err then return {} end
-    for i = 1, #page[2], 2 do fields[page[2][i]] = page[2][i + 1] end
-    cursor = page[1]
-  until cursor == '0'
+  local fields = read_fields(lease) or {}
   for i = 8, #ARGV, 3 do fields['place:' .. ARGV[i]] = nil end
   return fields
 end
