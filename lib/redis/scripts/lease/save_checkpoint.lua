@@ -2,7 +2,7 @@
 --
 -- KEYS   the subscription's hash, the hash of witness.lua
 -- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay" or "leave", lease (ms), how long the key is listed
---        (ms), the pattern (only control_lease.lua reads it)
+--        (ms), the pattern
 -- reply  {1, checkpoint or the result of witness.lua, epoch or "", for a new owner the result of eviction.lua or "",
 --        the id of an event to skip (skip_event.lua) or "", for a new owner after a crash the count of crashes.lua};
 --        or {0, owner, ms left} if another owner has the lease
@@ -15,6 +15,7 @@
 --@include includes/permitted.lua
 --@include includes/eviction.lua
 local key, witnesses, owner, place, epoch = KEYS[1], KEYS[2], ARGV[1], ARGV[2], ARGV[3]
+local pattern = ARGV[7] or ''
 --@include lease/includes/witness.lua
 local function lease(holder, length)
   local ends = whole(now + length)
@@ -34,9 +35,11 @@ if known[1] and known[1] ~= owner and left > 0 then
 end
 
 if place ~= '' then
-  redis.call('HSET', key, 'place', place, 'epoch', epoch, 'pattern', ARGV[7] or '')
+  redis.call('HSET', key, 'place', place, 'epoch', epoch, 'pattern', pattern)
 else
   place, epoch = known[4] or '', known[5] or ''
+  -- The holder may crash before it saves a checkpoint, and the preview of a move needs its pattern.
+  if known[4] and ARGV[4] ~= 'leave' then redis.call('HSET', key, 'pattern', pattern) end
 end
 if ARGV[4] == 'leave' then
   redis.call('HDEL', key, 'owner', 'until', 'length')
