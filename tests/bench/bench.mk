@@ -53,7 +53,7 @@ $(B)/bench/receivers.ok: $(B)/bench/feeder lib
 # A make of its own, so that the peers are looked for after `make deps`.
 bench: | $(B)/deps.ok
 	@$(MAKE) --no-print-directory bench-programs
-	@BENCH_COMMIT=$$(git describe --always --dirty 2>/dev/null) $(B)/bench/bench
+	@BENCH_COMMIT=$$(git describe --always --dirty 2>/dev/null) B=$(B) tests/bench/with_servers.sh $(B)/bench/bench
 
 bench-programs: $(addprefix $(B)/bench/,$(BENCH) \
 	$(if $(filter bench-programs,$(MAKECMDGOALS)),$(BENCH_PEERS)))
