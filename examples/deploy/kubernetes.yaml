@@ -48,6 +48,8 @@ spec:
             - {name: EVBUS_OUTBOX_AGE, value: 10m}
             - {name: EVBUS_OUTBOX_FULL, value: reject}
             - {name: EVBUS_FAILOVER_WINDOW, value: 30s}
+            # If the service publishes, enable this setting, and see the volume "outbox".
+            #- {name: EVBUS_OUTBOX_FILE, value: /var/lib/evbus-example/outbox/}
             # Answers over IPv6 and IPv4. On nodes without IPv6, use "0.0.0.0:9101".
             - {name: EVBUS_HTTP_LISTEN, value: "[::]:9101"}
           ports:
@@ -82,7 +84,12 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: secrets, mountPath: /run/secrets/evbus, readOnly: true}
+            - {name: outbox, mountPath: /var/lib/evbus-example/outbox}
       volumes:
+        # An emptyDir survives a crash of the container, but not a deploy or an eviction. To keep
+        # unsent events then too, use a StatefulSet with a persistent volume for each pod.
+        - name: outbox
+          emptyDir: {}
         - name: secrets
           secret:
             secretName: evbus-example
