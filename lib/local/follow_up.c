@@ -16,7 +16,7 @@ static bool is_inherited(const struct evb_input *input)
 
 static void input_free(struct evb_input *input)
 {
-    if (is_inherited(input)) /* its locks may have been held at the fork */
+    if (is_inherited(input)) /* a thread of the parent may have held the locks at the fork */
         return;
     evb_shortage_leave(input);
     evb_input_unref(atomic_load(&input->batch));
@@ -91,7 +91,7 @@ static bool enlist(struct evb_input *input)
     return wait_for(input, input) || wait_for(atomic_load(&input->batch), input);
 }
 
-/* The holder of an ended subscription's lease waits for this before it saves the checkpoint. */
+/* After a subscription has ended, its lease holder saves the checkpoint only when no input waits. */
 static void stop_waiting(struct evb_input *input)
 {
     struct evb_flow *flow = evb_flow_of(input);
@@ -109,14 +109,15 @@ static void post(struct evb_input *input)
         stop_waiting(input);
 }
 
-/* Whether all its follow-ups have left the outbox for Redis. */
+/* Whether Redis has confirmed all awaited follow-ups of the input, and none was lost. */
 static bool is_clear(const struct evb_input *input)
 {
     return !input || (atomic_load(&input->unsafe) == 0 && !atomic_load(&input->overflowed) &&
                       !atomic_load(&input->lost));
 }
 
-/* Reports what `run`, the input or its batch, has lost. True: the input must be redelivered. */
+/* Reports the lost follow-ups of `run`, which is the input or the input's batch. True: the input
+ * must be redelivered. */
 static bool must_repeat(const struct evb_input *input, const struct evb_input *run)
 {
     if (is_clear(run))
@@ -211,7 +212,7 @@ void evb_input_add(struct evb_input *input, int64_t share, bool awaited)
 {
     if (atomic_load(&input->run.is_counted) && !atomic_load(&input->run.output_us))
         atomic_store(&input->run.output_us, evb_clock_mono_us());
-    if (atomic_load(&input->output) <= EVB_WHOLE_OUTBOX) /* it only matters up to there */
+    if (atomic_load(&input->output) <= EVB_WHOLE_OUTBOX) /* larger sums make no difference */
         atomic_fetch_add(&input->output, share);
     int64_t pending = atomic_fetch_add(&input->run.pending, share) + share;
     if (pending > atomic_load(&input->run.peak))
@@ -259,7 +260,7 @@ void evb_input_remove(struct evb_input *input, int64_t share, bool awaited, enum
 
 /* ---- threads that take inputs from a queue ---- */
 
-/* Without memory for a batch, only the last input has the thread's follow-ups. */
+/* If the batch cannot be allocated, only the last input waits for the thread's follow-ups. */
 struct evb_input *evb_input_begin_pull(evbus_event *const events[], int count)
 {
     struct evb_input *last = NULL;

@@ -1,6 +1,7 @@
 /*
- * pull.h - which event a thread is handling: that of its handler call, or what it has last taken
- * from a queue. The events that it publishes follow that input, and inherit the ids of that cause.
+ * pull.h - finds the event that a thread is handling: the event of its running handler, or the one
+ * that the thread last took from a queue. The events that the thread publishes are follow-ups of
+ * the handled event if it is an input, and inherit its ids if it is a cause.
  * Any thread. Lock: the thread's `pull_lock`.
  */
 #ifndef EVB_PULL_H
@@ -8,23 +9,25 @@
 #include "event/event.h"
 #include "event/event_input.h"
 
-/* The open input of an event that this thread publishes on `bus`: the one that the event names, or
- * else the one that the thread is handling. A reference, or NULL. */
+/* The uncompleted input that must wait for `event`, which this thread publishes on `bus`: the input
+ * that `event` names, or else the input that the thread is handling. Returns a reference or NULL. */
 struct evb_input *evb_input_find(const void *bus, const evbus_event *event);
-/* Whether the event or the thread's handler names a job, finished or not. */
+/* Whether `event` names a group's job as its input, or the thread is handling a job. The job may
+ * be completed already. */
 bool evb_input_is_job(const void *bus, const evbus_event *event);
-/* correlation.inherit: passes on the ids of the event that this thread is handling, unless `event`
- * is frozen or the program has decided its cause. 0, or EVBUS_ENOMEM. */
+/* For correlation.inherit: copies the ids of the event that this thread is handling to `event`,
+ * unless `event` is frozen or the program has set its cause. Returns 0 or EVBUS_ENOMEM. */
 int evb_cause_apply(evbus_event *event);
-/* The event in response to which the thread publishes `event` on `bus`. False: none is known. */
+/* Finds the event that has triggered the publishing of `event` on `bus`. False: none is known. */
 bool evb_trigger_find(struct evb_thread *thread, const void *bus, const evbus_event *event,
                       struct evb_trigger *trigger);
 
-/* The thread has taken these events from the queue. `is_cause`: there is one, and it is a cause. */
+/* Records that the thread has taken `events` from the queue. `is_cause`: the pull returned a single
+ * event, whose ids later events inherit. */
 void evb_pull_note(struct evb_thread *thread, const evbus_queue *queue, evbus_event *const events[],
                    int count, bool is_cause);
-/* The thread pulls from the queue again, or the queue is freed. Returns how many events
- * a pull may take from now on; 0: no limit; -1: as before. */
+/* Ends the thread's last pull, because the thread pulls again or the queue is freed. Returns the
+ * maximum number of events for later pulls; 0: no limit; -1: unchanged. */
 int evb_pull_end(struct evb_thread *thread, const evbus_queue *queue);
 
 #endif

@@ -21,9 +21,9 @@
 enum {
     REASON_TEXT = 120,
     DETAIL_TEXT = 560,
-    ROUTINE_FAILURES = 2, /* of one event; only later ones deserve a warning */
-    STALLED_MS = 10000,   /* from the first failure of an event to its next attempt */
-    NO_ROOM_MS = 50       /* the delay after a failure that does not count */
+    ROUTINE_FAILURES = 2, /* failures of one event that cause no warning */
+    STALLED_MS = 10000,   /* an event that is retried for longer stalls its subscription */
+    NO_ROOM_MS = 50       /* the delay after a failure for lack of room */
 };
 
 /* The attempts for one event. Each attempt has an alias of the event with an input of its own. */
@@ -33,15 +33,15 @@ struct attempts {
     atomic_bool is_unwanted; /* see evb_retrier_skip() */
 
     /* fixed after init */
-    struct evb_retrier *retrier; /* references its subscription */
+    struct evb_retrier *retrier; /* this struct holds a reference to its subscription */
     evbus_event *event;          /* borrowed from the aliases */
 
     /* owned by the thread that calls the handler, or during the backoff by the loop */
-    evbus_event *next;          /* ref: the alias for the next attempt, once that is decided */
+    evbus_event *next;          /* ref: the alias for the next attempt; NULL: no retry is planned */
     struct evb_lane_item *item; /* borrowed from the lanes; NULL: deliver=loop */
     struct evb_node waiting;
-    _Atomic int64_t due_ms; /* also used through `failing` */
-    unsigned interruptions; /* the subscription's count when the call began */
+    _Atomic int64_t due_ms; /* atomic, because other threads reach it through `failing` */
+    unsigned interruptions; /* the retrier's `interruptions` when the call began */
     bool is_final;          /* the bus is closing, and no successor could get the event */
     bool is_excused;        /* the last failure was for lack of room */
 
@@ -49,8 +49,8 @@ struct attempts {
     struct evb_node failing;
     int failures;
     int64_t first_failure_ms; /* monotonic */
-    bool is_open;             /* a handler function may complete the event */
-    struct evb_result answer; /* what it has completed it with */
+    bool is_open;             /* the running handler may still complete the event */
+    struct evb_result answer; /* the result with which the handler completed the event */
     char reason[REASON_TEXT];
 };
 
@@ -143,7 +143,7 @@ static evbus_event *wrap(evbus_sub *sub, evbus_event *event)
     return alias;
 }
 
-/* What the failed attempt has published must not affect the next one. NULL: no memory. */
+/* The follow-ups of the failed attempt must not affect the next attempt. NULL: no memory. */
 static evbus_event *alias_with_new_input(struct attempts *attempts)
 {
     const struct evb_input *first = evb_event_input(attempts->event);
@@ -300,7 +300,7 @@ static bool end_call(struct evb_call *call, const struct evb_result *result)
     bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
     if (!attempts && failed)
         report_unretried(call);
-    if (!attempts || (returned && call->sub->extra->explicit)) /* explicit.c puts that back */
+    if (!attempts || (returned && call->sub->extra->explicit)) /* explicit.c requeues it */
         return false;
     int64_t delay_ms = -1;
     if (failed)
@@ -358,7 +358,7 @@ static bool keep(evbus_sub *sub, evbus_event *event, struct evb_lane_item *item)
     return is_live;
 }
 
-/* The event is next among those of its key. It may be freed before this returns. */
+/* Makes the event the next one of its key. `attempts` may be freed before this function returns. */
 static void end_backoff(struct attempts *attempts)
 {
     evbus_sub *sub = attempts->retrier->sub;
@@ -380,7 +380,7 @@ static void end_backoff(struct attempts *attempts)
 }
 
 /* Moves the events that are due to `due`, newest first, which the lanes can insert fastest. Returns
- * the time of the next one. */
+ * the time at which the next event is due. */
 static int64_t take_due(struct evb_retrier *retrier, int64_t now_ms, struct evb_node *due)
 {
     evb_list_init(due);
@@ -499,7 +499,7 @@ enum evb_skip_state evb_retrier_skip(struct evb_retrier *retrier, const char *id
     return state;
 }
 
-/* No worker is recruited before the events have left the lanes. */
+/* Avoids end_backoffs(), which would start workers for the events that are being discarded. */
 void evb_retrier_discard(struct evb_retrier *retrier)
 {
     evbus_sub *sub = retrier->sub;

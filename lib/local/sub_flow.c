@@ -7,12 +7,14 @@
 
 enum { CHECK_MAX_MS = 50 };
 
-/* Nothing announces an empty backlog, so a pause is checked, less often the longer it lasts. */
+/* An obstacle does not signal that it has room, so a timer polls it, less often as the pause
+ * lasts longer. */
 static bool stays_paused(struct evb_flow *flow)
 {
     if (!atomic_load(&flow->paused) || evb_flow_is_exempt(flow) || evb_shortage_may_resume(flow))
         return false;
-    /* Inputs that only waited for a turn have not blocked it, but need the checks too. */
+    /* The timer checks only blocked subscriptions. Inputs that were waiting for a turn have not
+     * marked this one as blocked. */
     atomic_compare_exchange_strong(&flow->resume_below, &(int64_t){0}, 1);
     int64_t wait_ms = (evb_clock_mono_ms() - flow->pause.began_ms) / 8 + 1;
     evb_timer_within(&flow->all->timer, evb_min(wait_ms, CHECK_MAX_MS));
@@ -46,7 +48,7 @@ static void post_resume(struct evb_flow *flow)
 {
     if (atomic_exchange(&flow->posted, true))
         return;
-    evb_sub_ref(flow->sub); /* the job's */
+    evb_sub_ref(flow->sub); /* the job's reference */
     if (!flow->all->post(flow->sub->keeper, &flow->job))
         evb_sub_unref(flow->sub);
 }
