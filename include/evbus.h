@@ -1,6 +1,15 @@
 /*
  * evbus.h - an event bus for the subscribers of this process and, through Redis, of others.
  *
+ * Most programs need only these seven functions, in this order:
+ *  evbus_open_env()     opens a bus with the environment's settings, such as EVBUS_REDIS_URL
+ *  evbus_subscribe()    registers a handler for a pattern of event types, such as "task.*"
+ *  evbus_publish()      publishes an event: a type and JSON data
+ *  evbus_event_field()  reads a field of that data, in the handler
+ *  evbus_close()        waits until events are sent and handled, and disconnects
+ *  evbus_unsubscribe()  releases a subscription
+ *  evbus_free()         releases the bus
+ *
  * The manual describes each function in section 3; begin with evbus(3) and evbus(7).
  * These rules hold for all functions:
  *  - Functions that return an int return 0 or a positive value on success, and a negative EVBUS_E*
@@ -191,7 +200,8 @@ const char *evbus_config_help(int index);
 /* Opens a bus with a thread of its own. NULL: the default settings, without Redis. Does not wait
  * for Redis and succeeds even if Redis is unreachable. */
 evbus *evbus_open(const evbus_config *config);
-/* The same for a Redis URL and further settings, "bus.name=shop outbox.age=10m" (or NULL). */
+/* The same for a Redis URL and further settings, "bus.name=shop outbox.age=10m" (or NULL).
+ * Neither function reads the environment. */
 evbus *evbus_open_url(const char *url, const char *settings);
 /* The same for such settings, the environment and a settings file, in descending precedence.
  * Either argument may be NULL. */
@@ -200,7 +210,8 @@ evbus *evbus_open_env(const char *file, const char *settings);
 evbus *evbus_default(void);
 /* Graceful shutdown: waits until all events are sent and handled, and disconnects. Meanwhile
  * handlers, and threads that process an event from a queue, can still publish and reply; other
- * callers get EVBUS_ECLOSED. Dropped events are logged, but only evbus_flush() fails for them.
+ * callers get EVBUS_ECLOSED. Dropped events are logged, but do not make this call fail;
+ * evbus_flush() fails for events that the outbox has dropped.
  * EVBUS_ETIMEDOUT: closing continues. Prefer one call with the whole timeout: after several short
  * ones, the next process repeats more events.
  * To shut down, call evbus_close(), then evbus_unsubscribe() for each subscription, and then
@@ -287,6 +298,8 @@ int evbus_last_obstacle(int64_t *id);
  *  group=NAME, retries=N, timeout=TIME
  *          each event is handled by one member of the group; after the last retry, it is published
  *          as "<type>.dead"; an event that is not settled within the timeout has failed
+ *  stall=TIME
+ *          report the subscription as stalled if it has had work and finished none for this long
  *  claim=NAME
  *          each event is handled by one of the subscriptions with this name, the first to claim it
  *  leader=NAME, away=none|last
