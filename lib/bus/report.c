@@ -191,7 +191,8 @@ static char *take_report(struct evb_buf *out)
 static void write_sub(struct evb_buf *out, const evbus_sub *sub)
 {
     static const char *const wires[] = {"local", "pending", "live", "refused"};
-    static const char *const first[] = {"delivered", "dropped", "failed", "lag_ms", "leading"};
+    static const char *const first[] = {"caught_up", "delivered", "dropped",
+                                        "failed",    "lag_ms",    "leading"};
     static const char *const then[] = {"peak", "polled", "queued"};
     pthread_mutex_lock(&sub->entry->registry->lock);
     int wire = sub->scope & EVB_FROM_REDIS ? sub->entry->wire : EVB_WIRE_NONE;
