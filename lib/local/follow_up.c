@@ -91,7 +91,7 @@ static bool enlist(struct evb_input *input)
     return wait_for(input, input) || wait_for(atomic_load(&input->batch), input);
 }
 
-/* After a subscription has ended, its lease holder saves the checkpoint only when no input waits. */
+/* The lease holder of an ended subscription saves the checkpoint only when no input waits. */
 static void stop_waiting(struct evb_input *input)
 {
     struct evb_flow *flow = evb_flow_of(input);

@@ -10,7 +10,7 @@
 #include "event/event_input.h"
 
 /* The uncompleted input that must wait for `event`, which this thread publishes on `bus`: the input
- * that `event` names, or else the input that the thread is handling. Returns a reference or NULL. */
+ * that `event` names, or else the input that the thread is handling. A reference, or NULL. */
 struct evb_input *evb_input_find(const void *bus, const evbus_event *event);
 /* Whether `event` names a group's job as its input, or the thread is handling a job. The job may
  * be completed already. */
