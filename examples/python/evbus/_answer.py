@@ -13,6 +13,7 @@ from concurrent.futures import Future, wait
 from typing import Any, Callable, Dict, Generator, List, NamedTuple, Optional, Tuple, TypeVar, cast
 
 from ._arguments import Seconds, as_timeout
+from ._callbacks import stoppable
 from ._event import Event
 from ._lib import DONE_FN, LIST_FN, REPLY_FN, REPORT_FN, TEXT_FN, BusHandle, Code, ListHandle, Timeout
 from ._lib import error, lib
@@ -158,10 +159,15 @@ def _report(_event: int, outcome: int, code: int, receivers: int, number: int) -
     _finish((OUTCOMES[outcome], Code(code) if code else None, known, receivers == DUPLICATE), 0, number)
 
 
-_CALLBACKS = {
-    REPLY_FN: REPLY_FN(_finish),
-    LIST_FN: LIST_FN(_finish),
-    TEXT_FN: TEXT_FN(_finish),
-    DONE_FN: DONE_FN(lambda result, number: _finish(result, min(result, 0), number)),
-    REPORT_FN: REPORT_FN(_report),
+def _done(result: int, number: int) -> None:
+    _finish(result, min(result, 0), number)
+
+
+_FUNCTIONS: Dict[Any, Callable[..., None]] = {
+    REPLY_FN: _finish,
+    LIST_FN: _finish,
+    TEXT_FN: _finish,
+    DONE_FN: _done,
+    REPORT_FN: _report,
 }
+_CALLBACKS = {kind: kind(stoppable(call, lambda number: _expected[number].bus)) for kind, call in _FUNCTIONS.items()}

@@ -17,13 +17,16 @@ from typing import Callable, List, Optional, Set
 
 from ._answer import SLICE, as_none, ask, in_handler, patient, timed_out
 from ._arguments import INT_MAX, Seconds, as_timeout, log
+from ._callbacks import POLL, abandon, drain
 from ._handler import Callback
-from ._lib import BusHandle, Error, Timeout, api, lib
+from ._lib import LOG_FN, BusHandle, Error, Timeout, api, lib
+from ._signals import uninterrupted
 from ._subscription import release_own_events
 from ._tasks import Tasks, running_loop
 
 UNLIMITED = -1
 GRACE = 1.0  # seconds to return unfinished events and save checkpoints, after handlers have used up the timeout
+FREE_TIMEOUT = 5.0  # seconds for which the exit hook waits while other threads free dropped buses
 
 _open: weakref.WeakSet[BusHandle] = weakref.WeakSet()
 _finalized: Set[int] = set()  # the processes that have a finalizer of multiprocessing
@@ -33,7 +36,9 @@ def _begin(bus: BusHandle, timeout_ms: int) -> concurrent.futures.Future[None]:
     """Start closing, or change how long the library waits for events in flight."""
     with bus.lock:
         bus.closing = True
-    return ask(as_none, api.evbus_close_async, bus, timeout_ms)
+        if bus.has_ended:  # the bus's thread must not call Python with an answer
+            return concurrent.futures.Future()
+        return ask(as_none, api.evbus_close_async, bus, timeout_ms)
 
 
 def _coroutines(bus: BusHandle) -> List[Tasks]:
@@ -204,8 +209,8 @@ def _wait_at_exit(bus: BusHandle, end: float) -> None:
                 raise
 
 
-def _finish(bus: BusHandle, start: float) -> bool:
-    """Wait for a last close_timeout, and then return the jobs that still run. False: closing has timed out."""
+def _finish(bus: BusHandle, start: float) -> None:
+    """Wait for a last close_timeout, and then return the jobs that still run."""
     try:
         _wait_at_exit(bus, start + bus.close_timeout)
     except Error as problem:
@@ -213,36 +218,95 @@ def _finish(bus: BusHandle, start: float) -> bool:
         if _is_busy(bus):
             with suppress(Error):
                 _wait(bus, GRACE, for_handlers=False)
-        return False
-    return True
 
 
-async def afinish(bus: BusHandle) -> None:
-    """Do the exit hook's work for one bus. It is not freed, because the program continues and may still call it."""
-    await _on_thread(_finish, bus, time.monotonic())
-
+def _warn_of_unsent(bus: BusHandle) -> None:
     unsent = api.evbus_stat(bus, "outbox_events") if bus.value else 0
     if unsent > 0:
         log.warning("unconfirmed events (%d) may be lost when the process ends, unless outbox.file is set", unsent)
 
 
-@atexit.register
-def _close_all() -> None:
-    """Afterwards no thread of the library calls Python, which is about to end."""
-    start = time.monotonic()
-    for bus in [bus for bus in list(_open) if bus.value and bus.pid == os.getpid()]:
-        if not _finish(bus, start) and not Callback.running:  # freeing would wait for such a handler
-            free(bus)
-    end = max([time.monotonic(), *list(BusHandle.being_freed.values())]) + GRACE
+async def afinish(bus: BusHandle) -> None:
+    """Do the exit hook's work for one bus. It is not freed, because the program continues and may still call it."""
+    await _on_thread(_finish, bus, time.monotonic())
+    _warn_of_unsent(bus)
+
+
+def _is_blocked(bus: BusHandle) -> bool:
+    """Whether freeing would wait for the program's code: a handler, or another callback that does not return soon."""
+    end = time.monotonic() + GRACE
+    while not any(one is bus for one in list(Callback.running.values())):
+        if not bus.is_in_callback:
+            return False
+        if time.monotonic() > end:
+            break
+        time.sleep(POLL)
+    return True
+
+
+def _end_callbacks(bus: BusHandle) -> None:
+    """A closed bus is not freed, because later exit hooks may read its statistics."""
+    with bus.lock:
+        bus.closing = bus.has_ended = True
+
+    if api.evbus_mode_name(api.evbus_mode(bus)) == b"closed":
+        drain(bus, GRACE)  # its last answers and log lines
+        lib.evbus_set_log(bus, 0, LOG_FN(0), None)
+        drain(bus, GRACE)  # a line that it was logging meanwhile
+    elif _is_blocked(bus):
+        _warn_of_unsent(bus)
+        lib.evbus_set_log(bus, 0, LOG_FN(0), None)
+        abandon(bus)
+    else:
+        free(bus)
+
+
+def _wait_for_dropped(end: float) -> None:
     while BusHandle.being_freed and time.monotonic() < end:
         time.sleep(0.01)
 
 
+def _free_dropped() -> None:
+    for _, closed in list(BusHandle.being_freed.values()):
+        closed.set()
+    _wait_for_dropped(time.monotonic() + FREE_TIMEOUT)
+
+
+@atexit.register
+def _close_all() -> None:
+    """Afterwards no thread of these buses calls Python, which is about to end."""
+    start = time.monotonic()
+    buses = [bus for bus in list(_open) if bus.value and bus.pid == os.getpid() and not bus.has_ended]
+    try:
+        for bus in buses:
+            _finish(bus, start)
+        _wait_for_dropped(max([start] + [end for end, _ in list(BusHandle.being_freed.values())]))
+    finally:  # also after Ctrl-C
+        with uninterrupted():
+            for bus in filter(None, buses):  # another thread may have freed one
+                _end_callbacks(bus)
+            _free_dropped()
+
+
+class _AfterExitHooks:
+    """Closes the buses that later exit hooks have opened.
+
+    atexit releases the arguments of its hooks when all have run, even of one that was registered too late to run.
+    """
+
+    def __del__(self) -> None:
+        if not (sys.is_finalizing() or sys._getframe().f_back):  # with a caller, this is atexit._clear()
+            _close_all()
+
+
 def free(bus: BusHandle) -> None:
     """Free a bus that other threads may be using: their next calls get NULL, and the present ones end soon."""
+    if bus.is_abandoned:
+        return
     pointer, bus.value = c_void_p(bus.value), None
     time.sleep(SLICE)
     lib.evbus_free(pointer)
 
 
+atexit.register(id, _AfterExitHooks())
 os.register_at_fork(after_in_child=Callback.running.clear)

@@ -14,6 +14,7 @@ from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Se
 
 from ._answer import this_thread
 from ._arguments import log, warn
+from ._callbacks import stoppable
 from ._calls import Call
 from ._connections import Connections
 from ._correlation import enter_handler
@@ -206,7 +207,7 @@ class Callback(Handler):
     """With deliver="loop" or "inline", the library calls the function."""
 
     active: Dict[int, Tuple[Callback, BusHandle]] = {}  # by the number that the library passes to the callbacks
-    running: Dict[object, Callback] = {}  # by call
+    running: Dict[object, BusHandle] = {}  # by call
     _numbers = itertools.count(1)
 
     def __init__(self, bus: BusHandle, spec: Spec) -> None:
@@ -230,7 +231,7 @@ class Callback(Handler):
         outer = this_thread.handles, this_thread.blocks_bus  # an inline handler may publish to another one
         this_thread.handles += (bus.value,)
         this_thread.blocks_bus = True
-        self.running[call] = self
+        self.running[call] = bus
         erase_locals = local_eraser() if self.spec.options["deliver"] == "loop" else None
         try:
             # The library's threads have a new Python state for each call. An inline call sees the publisher's.
@@ -258,5 +259,5 @@ def _forget(number: int) -> None:
     handler._release(bus.handlers)
 
 
-_on_event = EVENT_FN(_handle)
+_on_event = EVENT_FN(stoppable(_handle, lambda number: Callback.active[number][1]))
 _on_free = FREE_FN(_forget)

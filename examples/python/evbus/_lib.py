@@ -5,8 +5,10 @@ from __future__ import annotations
 import _thread
 import ctypes
 import os
+import sys
 import threading
 import time
+from contextlib import suppress
 from ctypes import POINTER, c_char_p, c_int, c_int64, c_size_t, c_void_p
 from enum import IntEnum
 from types import SimpleNamespace
@@ -120,10 +122,15 @@ class BusHandle(Handle):
     Another thread does that: it waits for the bus's thread, which may be logging and need a lock of the caller.
     """
 
-    being_freed: ClassVar[Dict[int, float]] = {}  # the time by which each should be closed
+    # By address: the time by which it should be closed, and an event that ends its wait for that.
+    being_freed: ClassVar[Dict[int, Tuple[float, threading.Event]]] = {}
 
     pid = 0
     closing = False
+    has_ended = False  # the exit hook has ended its callbacks
+    is_abandoned = False  # its thread stays in a callback for ever, so nothing may wait for that thread
+    leaked: object = None  # what an abandoned bus must keep
+    is_in_callback = False  # its thread is in a callback that runs the program's code
     lock: threading.RLock  # held to begin closing
     close_timeout = 0.0
     close_waited = 0.0  # the sum of the timeouts that closing has exceeded
@@ -138,21 +145,43 @@ class BusHandle(Handle):
     password_source: object = None  # the library may call it until the bus is freed
 
     def __del__(self) -> None:
-        if self.value and self.pid == os.getpid():
-            self.being_freed[self.value] = time.monotonic() + self.close_timeout
-            arguments = (self.value, 0 if self.closing else self.close_timeout, self.password_source)
-            self.value, self.closing = None, True
-            try:
-                _thread.start_new_thread(self.free, arguments)
-            except RuntimeError:  # the interpreter is exiting
-                self.free(*arguments)
+        if not self.value or self.pid != os.getpid() or self.is_abandoned:
+            return
+        address, timeout = self.value, 0 if self.closing else self.close_timeout
+        self.value, self.closing = None, True
+        if sys.is_finalizing():
+            if not self.has_ended:
+                self._close_without_callbacks(address, timeout)
+            return
 
-    @classmethod
-    def free(cls, address: int, timeout: float, _password_source: object) -> None:
+        closed = threading.Event()
+        self.being_freed[address] = time.monotonic() + self.close_timeout, closed
+        try:
+            _thread.start_new_thread(self._free_when_closed, (address, timeout, closed, self.password_source))
+        except RuntimeError:  # the interpreter is exiting
+            with suppress(Error):  # evbus_free() logs what is lost
+                lib.evbus_close(address, round(timeout * 1000))
+            self._free(address)
+
+    @staticmethod
+    def _close_without_callbacks(address: int, timeout: float) -> None:
+        """It is not freed: a thread that calls a finalizing interpreter never returns, and freeing would join it."""
+        lib.evbus_set_log(address, 0, LOG_FN(0), None)
         try:
             lib.evbus_close(address, round(timeout * 1000))
-        except Error:
-            pass  # evbus_free() logs what is lost
+        except Error as problem:
+            print("evbus: at exit:", problem, file=sys.stderr)
+
+    @classmethod
+    def _free_when_closed(cls, address: int, timeout: float, closed: threading.Event, _source: object) -> None:
+        on_closed = DONE_FN(lambda *_: closed.set())
+        with suppress(Error):  # evbus_free() logs what is lost
+            api.evbus_close_async(address, round(timeout * 1000), on_closed, None)
+            closed.wait()
+        cls._free(address)
+
+    @classmethod
+    def _free(cls, address: int) -> None:
         cls.release(address)
         cls.being_freed.pop(address, None)
 

@@ -190,7 +190,8 @@ class Settings:
         bus.lock = threading.RLock()
         bus.handlers = set()
         bus.password_source = self._password_source
-        lib.evbus_set_log(bus, -1, _on_log, None)
+        if not sys.is_finalizing():  # then other threads cannot call Python, and warnings go to standard error
+            lib.evbus_set_log(bus, -1, _on_log, None)
         return bus
 
 

@@ -1,4 +1,4 @@
-"""The signal handlers of Bus.serve(), which a forked child must not keep.
+"""The signal handlers of the exit hook, and those of Bus.serve(), which a forked child must not keep.
 
 With a handler written in Python, a child would miss SIGTERM just after the fork, and while it is in a C function.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import signal
 import threading
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Callable, Dict, Iterable, Iterator, List, Tuple
 
 NUMBERS = (signal.SIGINT, signal.SIGTERM)
@@ -35,6 +35,24 @@ def on_termination(stop: Callable[[], object]) -> Iterator[None]:
         for number, handler in previous.items():
             signal.signal(number, handler)
         _installed.remove((on_signal, previous))
+
+
+@contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Defer the program's signal handlers to the end of the block, because they may raise an exception."""
+    previous: Dict[int, Any] = {}
+    received: List[int] = []
+    try:
+        with suppress(ValueError):  # not the main thread, which alone runs them
+            for number in range(1, signal.NSIG):
+                if callable(signal.getsignal(number)):
+                    previous[number] = signal.signal(number, lambda number, _: received.append(number))
+        yield
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)
+        for number in received:
+            previous[number](number, None)
 
 
 def _block() -> None:
