@@ -23,10 +23,13 @@ class Answers {
     this.#queue = new Queue(bus, () => this.#takeSome() && this.#takeLater());
   }
 
-  /** @param {(level: number, line: string) => void} log must not throw */
-  logTo(log) {
+  /**
+   * @param {(level: number, line: string) => void} log must not throw
+   * @param {boolean} isSilent otherwise, what a terminated thread can no longer log goes to standard error
+   */
+  logTo(log, isSilent) {
     this.#log = log;
-    check(C.evbus_queue_log(this.#queue.handle, -1, LOG_TAG));
+    check(C.evbus_queue_log(this.#queue.handle, isSilent ? 0 : -1, LOG_TAG));
   }
 
   /**

@@ -3,7 +3,7 @@
 const { performance } = require('node:perf_hooks');
 const { clearTimeout, setImmediate, setTimeout } = require('node:timers');
 const { ERROR } = require('./log.js');
-const { C, ETIMEDOUT, EvbusError, lastError, timedOut } = require('./native.js');
+const { C, check, ECLOSED, ETIMEDOUT, EvbusError, lastError, timedOut } = require('./native.js');
 const { buses } = require('./owned.js');
 const { LONGEST } = require('./times.js');
 
@@ -69,6 +69,7 @@ async function closeBus(bus, answers, subscriptions, timeout) {
  * @property {InstanceType<typeof import('./answers.js').Answers>} answers
  * @property {Set<InstanceType<typeof import('./subscription.js').Subscription>>} subscriptions
  * @property {(level: number, line: string) => void} log
+ * @property {boolean} [hasExited] the exit listener has run
  */
 
 /** The open buses of this thread. @type {Map<object, OpenBus>} */
@@ -103,8 +104,23 @@ process.on('exit', (code) => {
   for (const bus of atExit.values()) {
     if (suspects > 1 && [...bus.subscriptions].some(({ hasRunningJobs }) => hasRunningJobs)) crash(bus);
     else closeNow(bus, suspects === 1 ? `the process exited with status ${code}` : undefined);
+    bus.hasExited = true;
     bus.answers.drain();
   }
 });
 
-module.exports = { atExit, closeBus };
+/**
+ * Throws if publishing has failed. The listener above stays ahead of the program's, which would skip it by throwing.
+ * @param {object} bus
+ * @param {number} result
+ */
+function checkPublished(bus, result) {
+  if (result === ECLOSED && atExit.get(bus)?.hasExited)
+    throw new EvbusError(
+      ECLOSED,
+      "the bus was closed because the process exits: to publish before that, use process.prependListener('exit', ...)",
+    );
+  check(result);
+}
+
+module.exports = { atExit, checkPublished, closeBus };

@@ -14,7 +14,7 @@ const {
   toWords,
   wrongType,
 } = require('./arguments.js');
-const { atExit, closeBus } = require('./closing.js');
+const { atExit, checkPublished, closeBus } = require('./closing.js');
 const { correlated, currentCorrelation, withCorrelation } = require('./correlation.js');
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
 const { deliveryOf, Event, letterHandle, readEvents } = require('./event.js');
@@ -155,7 +155,7 @@ class Bus {
     };
     atExit.set(this, { handle, answers: this.#answers, subscriptions: this.#subscriptions, log });
     if (opened.server !== undefined) realBuses.set(this, opened.server);
-    if (logger !== undefined || !logsToStderr) this.#answers.logTo(log);
+    if (logger !== undefined || !logsToStderr) this.#answers.logTo(log, logger === null);
 
     for (const warning of warnings) this.#warn(...warning);
     if (
@@ -203,7 +203,7 @@ class Bus {
     const exemption = currentInput()?.isJob || deliveryOf(fields.cause)?.isJob ? FOLLOW_UP : 0;
     return this.#send(type, data, fields, (event) => {
       const call = { event, type, flags: flags | exemption };
-      return run(call, () => void check(C.evbus_publish_event(this.handle, event, call.flags)));
+      return run(call, () => checkPublished(this, C.evbus_publish_event(this.handle, event, call.flags)));
     });
   }
 

@@ -1,6 +1,7 @@
 /* queue_log.c - delivers a bus's log lines as answers in a queue, for programs that cannot take
  * callbacks on foreign threads. Any thread. Lock: the sink's (a leaf). */
 #include "base/err.h"
+#include "base/last_resort.h"
 #include "base/plural.h"
 #include "features/features.h"
 #include "features/queue/queue_answer.h"
@@ -40,6 +41,21 @@ static void send_line(struct evbus *bus, evbus_queue *queue, int64_t tag, int le
     atomic_fetch_add(&sink->dropped, dropped);
 }
 
+static bool is_freed(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    bool freed = queue->freed;
+    pthread_mutex_unlock(&queue->lock);
+    return freed;
+}
+
+/* A runtime that ends a thread frees its queues before its bus, which then reports lost events. */
+static void write_last_line(const char *line)
+{
+    char text[EVB_LOG_LINE + 16];
+    evb_last_resort_write(text, (size_t)snprintf(text, sizeof text, "libevbus: %s\n", line));
+}
+
 static void on_line(int level, const char *line, void *user)
 {
     struct evbus *bus = user;
@@ -53,7 +69,10 @@ static void on_line(int level, const char *line, void *user)
     if (!queue)
         return;
     struct evb_failure kept = evb_failure_keep();
-    send_line(bus, queue, tag, level, line);
+    if (level <= EVBUS_LOG_WARNING && atomic_load(&bus->flights.closing) && is_freed(queue))
+        write_last_line(line);
+    else
+        send_line(bus, queue, tag, level, line);
     evb_failure_restore(&kept);
     evb_queue_unref(queue);
 }
