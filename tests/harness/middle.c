@@ -272,6 +272,8 @@ static bool from_server(const struct middle *middle, struct pair *pair)
     if (pair->mute)
         return true;
     rewrite_refusals(bytes, (size_t)n);
+    if (pair->act.reword[0])
+        replace(bytes, (size_t)n, pair->act.reword[0], pair->act.reword[1]);
     if (middle->refusal == MIDDLE_REFUSES_BUT_DELIVERS)
         rewrite_confirmations(bytes, (size_t)n);
     if (!pair->ssl)

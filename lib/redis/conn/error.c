@@ -8,6 +8,8 @@
 const char evb_key_denied[] = "NOPERM a key is denied";
 const char evb_command_denied[] = "ACL failure in script";
 
+static const char raise_quota[] = "raise the provider's quota";
+
 enum { KEY = EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN | EVB_ERROR_KEY };
 
 /* The first match counts. A row matches whole words at the start or, after '*', any part. */
@@ -55,6 +57,12 @@ static const struct row {
     {"*command is not allowed from script", EVB_ERROR_MISSING | EVB_ERROR_BARRED, NULL},
     {"*while the cluster is down", EVB_ERROR_TRANSIENT | EVB_ERROR_CLUSTER_DOWN, /* in a script */
      "check CLUSTER INFO"},
+    /* Upstash's quotas. Its errors for sizes are permanent: a retry would block later events. */
+    {"*max requests limit exceeded", EVB_ERROR_TRANSIENT, raise_quota},
+    {"*max daily request limit exceeded", EVB_ERROR_TRANSIENT, raise_quota},
+    {"*max concurrent connections exceeded", EVB_ERROR_TRANSIENT, raise_quota},
+    {"*DB capacity quota exceeded", EVB_ERROR_TRANSIENT,
+     "raise the provider's quota, or lower history.max.bytes"},
     {"*do not hash to the same slot", EVB_ERROR_FATAL, /* where PUBLISH is sharded */
      "set cluster.nodes and cluster.sharding=yes"},
     {"*cluster support disabled", EVB_ERROR_FATAL | EVB_ERROR_NO_CLUSTER,
