@@ -124,9 +124,9 @@ int evbus_flush(evbus *bus, int timeout_ms)
         rc = report_losses(bus);
     } else if (rc == EVBUS_ETIMEDOUT) {
         long long unsent = atomic_load(&bus->account.owed.events);
-        evb_fail(rc, "%lld %s for Redis after %d ms (%s)", unsent,
-                 evb_plural(unsent, "event still waits", "events still wait"), timeout_ms,
-                 caller.why);
+        evb_fail(rc, "%lld %s%s after %d ms (%s)", unsent,
+                 evb_plural(unsent, "event still waits", "events still wait"),
+                 caller.is_loop_blocked ? "" : " for Redis", timeout_ms, caller.why);
     } else if (rc == EVBUS_ECLOSED) {
         evb_fail(rc, "the bus was closed before all events were sent");
     }

@@ -3,10 +3,12 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "base/wait.h"
 #include "bus/own_writes.h"
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 #define STILL_CONNECTING "Redis is unreachable so far: the first connection attempt has not ended"
 
@@ -114,6 +116,25 @@ static void time_out(struct evb_caller *caller)
         snprintf(caller->message, sizeof caller->message, "%s", failure);
 }
 
+/* One loop iteration is the cause if it has lasted for the whole wait, or is a stall. */
+static void explain_timeout(struct evb_caller *caller, int timeout_ms)
+{
+    enum { SHORTEST_BLOCK_MS = 100 };
+    struct evbus *bus = caller->bus;
+    char state[EVB_FAULT_TEXT];
+    int64_t block_ms = evb_min(evb_max(timeout_ms, SHORTEST_BLOCK_MS), EVB_LOOP_STALL_MS);
+    caller->away = evb_bus_away(bus, caller->why);
+    caller->is_loop_blocked = evb_loop_lag_ms(&bus->loop) >= block_ms;
+    if (!caller->is_loop_blocked)
+        return;
+
+    memcpy(state, caller->why, sizeof state);
+    snprintf(caller->why, sizeof caller->why,
+             "a handler or callback blocks the event loop: use deliver=workers or a queue");
+    if (strcmp(state, evbus_mode_name(atomic_load(&bus->mode))) != 0)
+        evb_fault_append(caller->why, sizeof caller->why, "; Redis: %s", state);
+}
+
 /* The loop needs the lock to deliver the result, and frees the operation only afterwards. If the
  * loop has already taken op->caller at the timeout, the result is imminent and is awaited. */
 int evb_caller_wait(struct evb_caller *caller, int timeout_ms)
@@ -131,7 +152,7 @@ int evb_caller_wait(struct evb_caller *caller, int timeout_ms)
     pthread_mutex_unlock(&caller->lock);
     rc = caller->result;
     if (rc == EVBUS_ETIMEDOUT)
-        caller->away = evb_bus_away(caller->bus, caller->why);
+        explain_timeout(caller, timeout_ms);
     else if (rc < 0)
         evbus_set_error(rc, caller->message); /* a responder's text must not be masked */
     return rc;

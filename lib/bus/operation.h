@@ -36,6 +36,7 @@ struct evb_caller {    /* a thread that waits for an operation; on that thread's
     /* after EVBUS_ETIMEDOUT: the result of evb_bus_away() */
     bool away;
     char why[EVB_FAULT_TEXT];
+    bool is_loop_blocked; /* then `why` begins with that cause */
 };
 
 struct evb_op { /* the first member of each operation */

@@ -59,7 +59,10 @@ int evb_publish_check_data(const struct evbus *bus, const evbus_event *event, bo
         return 0;
     const char *why = evb_json_check(event->data.ptr, event->data.length, &at);
     if (why)
-        return evb_fail(EVBUS_EINVAL, "data is not JSON: %s at byte %zu", why, at);
+        return evb_fail(EVBUS_EINVAL,
+                        "data is not JSON: %s at byte %zu; if it is plain text, enclose it in "
+                        "double quotes or send it as binary data",
+                        why, at);
     return 0;
 }
 

@@ -347,7 +347,7 @@ static void on_other_history(void *user)
     evb_log(&part->bus->log, EVBUS_LOG_WARNING,
             "events arrive that are stored in another history, so they cannot be recovered after "
             "an outage: give all services the same redis.db and key.prefix, or give separate "
-            "systems their own key.prefix");
+            "systems their own key.prefix and channel.prefix");
 }
 
 /* open.c adds `answers` and `rolled_back`. */

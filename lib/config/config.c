@@ -498,27 +498,6 @@ int evb_config_assign(evbus_config *draft, enum evb_cfg id, const struct evb_cfg
     return error;
 }
 
-int evb_config_find(const char *label, const char *key)
-{
-    /* behind these may stand a value, for example in "redis.password: secret=" */
-    size_t length =
-        strspn(key, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-");
-    const char *more = key[length] ? "..." : "";
-    char shown[EVB_SHOWN];
-
-    for (int i = 0; i < EVB_CFG_COUNT; i++)
-        if (strcmp(key, keys[i]) == 0)
-            return i;
-    evb_shown(shown, key, length);
-    const char *nearest = evb_nearest(shown, keys, EVB_COUNT(keys));
-    if (nearest)
-        return evb_fail(EVBUS_EINVAL, "%ssetting \"%s%s\" is unknown; the nearest is \"%s\"", label,
-                        shown, more, nearest);
-    return evb_fail(EVBUS_EINVAL,
-                    "%ssetting \"%s%s\" is unknown; `evbus config` lists the settings", label,
-                    shown, more);
-}
-
 bool evb_config_is_local(const evbus_config *config)
 {
     return config->values[EVB_CFG_BUS_MODE].number == EVB_MODE_LOCAL;

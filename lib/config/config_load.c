@@ -14,6 +14,7 @@
 #include "base/secret.h"
 #include "config/config_value.h"
 #include "config/mistakes.h"
+#include "config/names.h"
 #include "config/option.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -218,21 +219,6 @@ static int fallbacks_load(evbus_config *draft, const char *const *vars, const ch
 
 /* ---- variables of EVBUS_ that are no settings ---- */
 
-/* The setting for which other software has this name; -1: none. */
-static int find_alias(const char *name)
-{
-    size_t length = strlen(name);
-
-    for (int i = 0; i < EVB_CFG_COUNT; i++)
-        for (const char *alias = evb_config_aliases((enum evb_cfg)i); *alias;) {
-            size_t end = strcspn(alias, " ");
-            if (end == length && memcmp(alias, name, length) == 0)
-                return i;
-            alias += end + (alias[end] == ' ');
-        }
-    return -1;
-}
-
 static bool is_setting(const char *name, const char *prefix)
 {
     char known[NAME_ROOM];
@@ -245,7 +231,7 @@ static bool is_setting(const char *name, const char *prefix)
     if (!prefix || !*prefix || strncmp(name, prefix, strlen(prefix)) != 0)
         return false;
     /* a longer one has variables of the program itself, too */
-    return strcmp(prefix, OWN_PREFIX) != 0 || find_alias(name + strlen(prefix)) >= 0;
+    return strcmp(prefix, OWN_PREFIX) != 0 || evb_config_find_alias(name + strlen(prefix)) >= 0;
 }
 
 /* What Kubernetes sets for a service whose name begins with "evbus", `evbus sub --exec` for the
@@ -276,29 +262,10 @@ static bool describes_installation(const char *name)
     return false;
 }
 
-/* The setting that was probably meant; -1: none. */
-static int guess_setting(const char *name)
-{
-    const char *keys[EVB_CFG_COUNT];
-    char key[NAME_ROOM] = ".";
-    int id = find_alias(name);
-
-    snprintf(key + 1, sizeof key - 1, "%s", name);
-    for (char *p = key; *p; p++)
-        *p = *p == '_' ? '.' : evb_ascii_lower(*p);
-    for (int i = 0; i < EVB_CFG_COUNT; i++)
-        keys[i] = evbus_config_key(i);
-    const char *nearest = id < 0 ? evb_nearest(key + 1, keys, EVB_CFG_COUNT) : NULL;
-    for (int i = 0; i < EVB_CFG_COUNT && id < 0; i++)
-        if (nearest ? keys[i] == nearest : evb_ends_with(keys[i], key)) /* "url" for "redis.url" */
-            id = i;
-    return id;
-}
-
 static void unknown_add(evbus_config *draft, struct evb_buf *out, const char *name)
 {
     char shown[EVB_SHOWN], meant[NAME_ROOM];
-    int id = guess_setting(name + strlen(OWN_PREFIX));
+    int id = evb_config_guess(name + strlen(OWN_PREFIX));
 
     evb_shown(shown, name, strlen(name));
     evb_buf_printf(out, "%s%s",

@@ -66,7 +66,8 @@ static int decode(const char *label, const char *text, size_t length, char **out
         int low = i + 2 < length ? evb_ascii_hex(text[i + 2]) : -1;
         if (high < 0 || low < 0 || (high | low) == 0)
             return evb_fail(EVBUS_EINVAL,
-                            "%s: a %% in the URL must be followed by two hex digits, not 00",
+                            "%s: a %% in the URL must be followed by two hex digits, not 00; "
+                            "write a %% in a user or password as %%25",
                             label);
         *to++ = (char)(high << 4 | low);
         i += 2;

@@ -8,6 +8,9 @@
 #define EVB_EXPLICIT_H
 #include "local/sub.h"
 
+/* The reason of a failure that consists in releasing an event without a result. */
+#define EVB_RELEASED_REASON "the program released it without completing it"
+
 struct evb_answered;
 struct evb_log;
 

@@ -474,6 +474,8 @@ static int subscribe(struct sub *sub)
         sub->handles[i + 1] = evbus_queue_subscribe(sub->queue, patterns[i], option, TAG_EVENT);
         if (!sub->handles[i + 1])
             status = fail(evbus_last_code() == EVBUS_EINVAL ? CLI_USAGE : CLI_ERROR);
+        else if (strcmp(patterns[i], "*") == 0)
+            cli_note(sub->cli, "'*' matches only types without a dot; use '>' for all types");
     }
     free(option);
     return status;

@@ -10,6 +10,7 @@
 #include "features/group/group_feed.h"
 #include "features/group/group_retry.h"
 #include "features/request/request.h"
+#include "local/explicit.h"
 #include "local/follow_up.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -383,12 +384,19 @@ void evb_group_fail(struct evb_group *group, struct evb_hold *hold, const evbus_
     }
 }
 
-/* The event was released without a result. Usually the handler meant its 1 as a failure. */
-static void warn_unsettled(struct evb_group *group)
+/* The event was released without a result. A handler usually meant its 1 as a failure. */
+static void warn_unsettled(struct evb_group *group, const struct evb_hold *hold)
 {
     if (group->warned & EVB_WARNED_UNSETTLED)
         return;
     group->warned |= EVB_WARNED_UNSETTLED;
+    if (!hold->to_handler) {
+        evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
+                "%s: a job of group %s was released without a result, which counts as a failure: "
+                "call evbus_event_ack() or evbus_event_nack() first",
+                group->type, group->name.group);
+        return;
+    }
     evb_log(&group->all->bus->log, EVBUS_LOG_WARNING,
             "%s: a handler of group %s returned EVBUS_LATER (1), but its event was released "
             "without being settled, and has failed. Return 0 for success and -1 for failure "
@@ -434,8 +442,8 @@ static void on_answer(struct evb_hold *hold)
         acknowledge_when_safe(group, hold);
         break;
     case EVB_ANSWER_FAILED:
-        if (!hold->event && hold->to_handler)
-            warn_unsettled(group);
+        if (!hold->event || (hold->reason && strcmp(hold->reason, EVB_RELEASED_REASON) == 0))
+            warn_unsettled(group, hold);
         evb_group_fail(group, hold, hold->event);
         break;
     default:

@@ -496,7 +496,7 @@ START_TEST(other_database_is_reported)
         publish_and_flush("a", 1, 0);
         pass_barrier();
     }
-    ck_assert_int_eq(log_warnings(other_warning, "redis.db"), 1);
+    ck_assert_int_eq(log_warnings(other_warning, "redis.db", "channel.prefix"), 1);
 
     for (int i = 0; i < 2; i++) {
         cut();
