@@ -17,6 +17,7 @@ const { isGiven, toMicroseconds, toRequiredMs } = require('./times.js');
 /** @typedef {import('./log.js').Warn} Warn */
 
 const TIMES = ['time', 'due', 'ttl', 'delay'];
+const JSON_ENDS = ['{}', '[]'];
 
 /** The key, among an event's fields, of the cause's id that a received event keeps when it is published again. */
 const RECORDED_CAUSE = Symbol('recorded cause');
@@ -99,11 +100,31 @@ function checkContent(data, json, warn) {
   }
 }
 
+/** After the warning, a bus's strings are no longer parsed. @type {WeakSet<Warn>} */
+const warnedOfJsonText = new WeakSet();
+
+/**
+ * Only objects and arrays count, because '7' and 'true' are ordinary strings too.
+ * @param {string} data
+ * @param {Warn} warn
+ */
+function warnOfJsonText(data, warn) {
+  if (!JSON_ENDS.includes(data[0] + data.trimEnd().at(-1)) || warnedOfJsonText.has(warn)) return;
+  try {
+    JSON.parse(data);
+  } catch {
+    return;
+  }
+  warnedOfJsonText.add(warn);
+  warn('the data', data, 'is JSON text, and arrives as one string; pass the value itself, or a RawJson');
+}
+
 /**
  * @param {unknown} data
  * @param {Warn} warn
  */
 function toJson(data, warn) {
+  if (typeof data === 'string') warnOfJsonText(data, warn);
   const json = JSON.stringify(data);
   if (json === undefined) throw new TypeError(`JSON cannot express the data ${inspect(data)}`);
   checkContent(data, json, warn);

@@ -42,6 +42,10 @@ def warn(parameter: str, value: object, advice: str) -> None:
         log.warning("%s (%s) %s", parameter, kind, advice)
 
 
+def has_warned(parameter: str, value: object) -> bool:
+    return (parameter, kind_of(value)) in _warned
+
+
 def refusal(parameter: str, value: object, expected: str) -> TypeError:
     return TypeError(f"{parameter} must be {expected}, not {kind_of(value)}")
 

@@ -14,7 +14,7 @@ from typing import Any, Callable, Dict, Generic, List, Mapping, Optional, Tuple,
 from ._arguments import Name, Seconds, as_milliseconds, as_optional_text, as_reason, as_redelivery_ms, as_text
 from ._arguments import as_ttl_ms, as_utc, refusal, warn
 from ._changes import warn_of_changes, watch_attrs
-from ._json import as_json_text, from_json, simplified, to_json
+from ._json import as_json_text, from_json, simplified, to_json, warn_of_json_text
 from ._lib import BusHandle, Code, EventHandle, api, error, lib
 
 T = TypeVar("T")
@@ -141,6 +141,8 @@ class Event:
             content = bytes(data)
             lib.evbus_event_set_bytes(handle, content, len(content))
         elif data is not None or json is not None:
+            if isinstance(data, str) and json is None:
+                warn_of_json_text(data)
             text = to_json("data", data).encode() if json is None else as_json_text("json", json)
             lib.evbus_event_set_json(handle, text, len(text))
 

@@ -294,6 +294,8 @@ class Arguments(WithRedis):
             ("time (datetime)", lambda: Event("a", time=NOON, delay=1)),
             ("data (str)", lambda: Event("a", "canary", json="1")),
             ("data (str)", lambda: bus.publish(Event("a"), "canary")),
+            ("JSON text as data (str)", lambda: bus.publish("a", '{"id": "canary"}')),
+            ("JSON text as data (str)", lambda: Event("a", "[1, 2]")),
             ("Event.data (list)", lambda: publish_after(lambda event: event.data.append("canary"))),
             ("Event.data (object)", lambda: publish_after(lambda event: setattr(event, "data", object()))),
             ("Event.delay (int)", lambda: publish_after(lambda event: setattr(event, "delay", 5))),
@@ -320,6 +322,15 @@ with evbus.Bus("") as bus:
 """
         (line,) = run(program).stderr.splitlines()
         self.assertIn("Event.data (list) was changed", line)
+
+    def test_strings_stay_strings(self) -> None:
+        for text in ("", "7", "true", "[info] started", '{"a" is no key}', "[1] and [2]", "[" * 100_000):
+            self.assertEqual(Event("a", text).data, text)
+        self.assertEqual(Event("a", json='{"id": 7}').data, {"id": 7})
+        self.assertEqual(self.take_warnings(), [])
+
+        self.assertEqual(Event("a", '{"id": 7}').data, '{"id": 7}')
+        self.assertEqual(len(self.take_warnings()), 1)
 
     def test_each_parameter_has_its_own_warning(self) -> None:
         Event("a", ttl=True, delay=True)
