@@ -285,9 +285,10 @@ static void cursor(struct keeper *keeper, FILE *out, char **word)
 {
     bool leaves = !strcmp(word[4], "leave");
     if (keeper->owner[0] && strcmp(keeper->owner, word[1]) != 0) {
-        fputs("*3\r\n:0\r\n", out);
+        fputs("*4\r\n:0\r\n", out);
         put_word(out, "%s", keeper->owner);
         put_word(out, "1000");
+        put_word(out, "%s", ""); /* no pattern is recorded */
         return;
     }
     if (word[2][0])

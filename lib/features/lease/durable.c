@@ -14,6 +14,7 @@
 #include "base/timer.h"
 #include "bus/recover.h"
 #include "bus/subscribe.h"
+#include "event/match.h"
 #include "features/features.h"
 #include "features/lease/hand_over.h"
 #include "features/lease/lease.h"
@@ -222,7 +223,7 @@ static void refuse(struct evb_durable *durable, int level, const char *why, int6
 
 /* The replies of save_checkpoint.lua to the holder, and to any other caller. */
 enum { IS_HELD, PLACE, EPOCH, POLICY, SKIP, CRASHES };
-enum { OWNER = 1, LEFT_MS };
+enum { OWNER = 1, LEFT_MS, PATTERN };
 
 static void hold(struct evb_durable *durable, const struct evb_reply *reply)
 {
@@ -281,15 +282,42 @@ static void refuse_twin(struct evb_durable *durable, const struct evb_durable *t
     refuse(durable, EVBUS_LOG_WARNING, why, STANDBY_MS);
 }
 
+/* A deploy may change a service's pattern, but rarely to one without a common type. */
+static bool is_other_service(const struct evb_durable *durable, const struct evb_reply *pattern)
+{
+    const char *own = durable->sub->entry->pattern;
+    return pattern->length > 0 && strcmp(pattern->text, own) != 0 &&
+           evb_pattern_check(pattern->text, pattern->length) >= 0 &&
+           !evb_patterns_may_overlap(pattern->text, own);
+}
+
+static void stand_by(struct evb_durable *durable, const struct evb_reply *reply)
+{
+    char why[200];
+    bool is_mistake = is_other_service(durable, reply->item[PATTERN]);
+    if (is_mistake)
+        snprintf(why, sizeof why,
+                 "the name is in use by another process's subscription to %.48s, so this one gets "
+                 "no events; give each service its own name",
+                 reply->item[PATTERN]->text);
+    else
+        snprintf(why, sizeof why,
+                 "the name is in use by %.64s, whose lease lasts another %.20s ms; "
+                 "stay subscribed to take over when it ends",
+                 reply->item[OWNER]->text, reply->item[LEFT_MS]->text);
+    int64_t left_ms = strtoll(reply->item[LEFT_MS]->text, NULL, 10);
+    refuse(durable, is_mistake ? EVBUS_LOG_WARNING : EVB_LOG_ROUTINE, why,
+           left_ms < STANDBY_MS ? left_ms + AGAIN_MS : STANDBY_MS);
+}
+
 /* See save_checkpoint.lua for the reply. */
 static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_durable *durable = user;
     bool error = reply && reply->kind == EVB_REPLY_ERROR;
     bool is_held = evb_reply_fits(reply, "[:$$$$|:]") && reply->item[IS_HELD]->integer == 1;
-    bool is_taken = evb_reply_fits(reply, "[:$$]") && reply->item[IS_HELD]->integer == 0;
+    bool is_taken = evb_reply_fits(reply, "[:$$$]") && reply->item[IS_HELD]->integer == 0;
     const struct evb_durable *twin = is_taken ? find_twin(durable, reply->item[OWNER]->text) : NULL;
-    char why[200];
     durable->asked--;
     atomic_store(&durable->has_twin, twin != NULL);
     atomic_store(&durable->call_failed, error);
@@ -300,7 +328,7 @@ static void on_answer(const struct evb_reply *reply, void *user)
         return; /* on_link_down() follows */
     } else if (evb_reply_is_error(reply, EVB_ERROR_RETRY)) {
         ask_again(durable, reply->text);
-    } else if (!evb_reply_fits(reply, "[:$$|$$:]")) {
+    } else if (!evb_reply_fits(reply, "[:$$$|$:]")) {
         const char *refusal = error ? reply->text : "malformed reply of the script";
         refuse(durable, EVBUS_LOG_WARNING, refusal, lease_ms(durable));
     } else if (is_held) {
@@ -308,13 +336,7 @@ static void on_answer(const struct evb_reply *reply, void *user)
     } else if (twin) {
         refuse_twin(durable, twin);
     } else {
-        snprintf(why, sizeof why,
-                 "the name is in use by %.64s, whose lease lasts another %.20s ms; "
-                 "stay subscribed to take over when it ends",
-                 reply->item[OWNER]->text, reply->item[LEFT_MS]->text);
-        int64_t left_ms = strtoll(reply->item[LEFT_MS]->text, NULL, 10);
-        refuse(durable, EVB_LOG_ROUTINE, why,
-               left_ms < STANDBY_MS ? left_ms + AGAIN_MS : STANDBY_MS);
+        stand_by(durable, reply);
     }
 }
 

@@ -125,6 +125,29 @@ START_TEST(boolean_name_warns_and_works)
 }
 END_TEST
 
+static const struct {
+    const char *held, *own;
+    int warnings;
+} patterns[] = {{"order.paid", "user.created", 1}, {"order.*", "user.>", 1},
+                {"glob:order*", "user.*", 1},      {"order.paid", "order.paid", 0},
+                {"order.paid", "order.*", 0},      {"glob:*.paid", "order.*", 0}};
+
+START_TEST(shared_durable_name_warns_of_disjoint_patterns)
+{
+    evbus *holder = server_bus(server, "lease.ttl", "60s", NULL);
+    must_subscribe(holder, patterns[_i].held, "durable=app", handle_count, &handled);
+    EXPECT_SOON(server_command(server, "HEXISTS evbus:durable:{0}:app pattern") == 1);
+
+    evbus_sub *sub = bus_subscribe(bus, patterns[_i].own, "durable=app", handle_count, &handled);
+    ck_assert_int_eq(evbus_sub_wait(sub, SOON), EVBUS_EDENIED);
+    ck_assert_int_eq(log_warnings(patterns[_i].held, "its own name"), patterns[_i].warnings);
+
+    must_close(holder);
+    EXPECT_SOON(evbus_sub_wait(sub, 0) == 0);
+    ck_assert_int_eq(log_warnings("its own name"), patterns[_i].warnings);
+}
+END_TEST
+
 static const char *const acks[] = {"call", "explicit", "next"};
 static evbus_sub *member;
 
@@ -203,6 +226,8 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, flush_names_a_blocked_loop, 120);
     suite_add(suite, NULL, flush_names_a_hung_redis, 120);
     suite_add_loop(suite, NULL, boolean_name_warns_and_works, 120, EVB_COUNT(names));
+    suite_add_loop(suite, NULL, shared_durable_name_warns_of_disjoint_patterns, 120,
+                   EVB_COUNT(patterns));
     suite_add_loop(suite, NULL, unacknowledged_job_warns_once, 120, 2);
     suite_add_loop(suite, NULL, settled_jobs_do_not_warn, 120, EVB_COUNT(acks));
     suite_add_loop(suite, NULL, last_job_with_ack_next_warns, 120, 2);

@@ -5,7 +5,7 @@
 --        (ms), the pattern
 -- reply  {1, checkpoint or the result of witness.lua, epoch or "", for a new owner the result of eviction.lua or "",
 --        the id of an event to skip (skip_event.lua) or "", for a new owner after a crash the count of crashes.lua};
---        or {0, owner, ms left} if another owner has the lease
+--        or {0, owner, ms left, the recorded pattern or ""} if another owner has the lease
 --
 -- The field `length` includes the `until` that it belongs to, because older processes renew without updating it.
 
@@ -23,7 +23,7 @@ local function lease(holder, length)
 end
 
 allow_oom(key)
-local known = redis.call('HMGET', key, 'owner', 'until', 'length', 'place', 'epoch', 'skip')
+local known = redis.call('HMGET', key, 'owner', 'until', 'length', 'place', 'epoch', 'skip', 'pattern')
 local left = tonumber(known[2] or '0') - now
 if known[1] and known[1] ~= owner and left > 0 then
   local length, ends = string.match(known[3] or '', '^(%d+) (%d+)$')
@@ -31,7 +31,7 @@ if known[1] and known[1] ~= owner and left > 0 then
     left = tonumber(length)
     lease(known[1], length)
   end
-  return {0, known[1], whole(left)}
+  return {0, known[1], whole(left), known[7] or ''}
 end
 
 if place ~= '' then

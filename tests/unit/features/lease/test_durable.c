@@ -174,7 +174,10 @@ END_TEST
 static const struct {
     const char *reply, *says;
 } refusals[] = {
-    {"*3\r\n:0\r\n$5\r\nother\r\n$2\r\n20\r\n",
+    {"*4\r\n:0\r\n$5\r\nother\r\n$2\r\n20\r\n$0\r\n\r\n",
+     "durable: the name is in use by other, whose lease lasts another 20 ms; "
+     "stay subscribed to take over when it ends"},
+    {"*4\r\n:0\r\n$5\r\nother\r\n$2\r\n20\r\n$4\r\nx..y\r\n",
      "durable: the name is in use by other, whose lease lasts another 20 ms; "
      "stay subscribed to take over when it ends"},
     {"-NOPERM this user\r\n", "durable: NOPERM this user"},
@@ -208,7 +211,7 @@ START_TEST(loses_its_lease)
     hold("durable=d from=all");
     await(third);
     await_answer(0);
-    keeper_answer(keeper, KEEPER_CURSOR, "*3\r\n:0\r\n$5\r\nother\r\n$3\r\n100\r\n", 1);
+    keeper_answer(keeper, KEEPER_CURSOR, "*4\r\n:0\r\n$5\r\nother\r\n$3\r\n100\r\n$0\r\n\r\n", 1);
     await_answer(EVBUS_EDENIED);
     expect("t1 t2 t3 ");
     put(2);

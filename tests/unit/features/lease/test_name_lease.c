@@ -256,6 +256,8 @@ enum { HOUR_MS = 3600000 };
 static void expect_left(const char *reply, int64_t least, int64_t most)
 {
     const char *last = strrchr(reply, ' ');
+    if (last && strcmp(last, " }") == 0) /* a durable's reply ends with its empty pattern */
+        last = memrchr(reply, ' ', (size_t)(last - reply));
     int64_t left = last ? atoll(last) : -1;
     ck_assert_msg(!strncmp(reply, "{0 a", 4) && left >= least && left <= most, "%s", reply);
 }
