@@ -26,6 +26,9 @@ export interface OldHistory {
 
 type Source = 'both' | 'redis' | 'local';
 
+const POLL_MS = 50;
+const RECONNECT_MS = 2000;
+
 function toAppEvent({
   typedAttributes,
   type,
@@ -56,6 +59,7 @@ export class EventBusManager {
   readonly bus: Bus;
   oldHistory?: OldHistory;
   #subscriptions = new Map<string, Subscription>();
+  #reconnect = { connects: 0, checkedAt: 0, elapsedMs: 0 };
 
   constructor() {
     const mode =
@@ -78,11 +82,29 @@ export class EventBusManager {
     bus.on('evbus.started', forward).unref();
   }
 
-  /** The first attempt to connect is no outage. */
+  /**
+   * An outage begins when an attempt to connect has failed, or reconnecting has taken two seconds. A lost connection
+   * alone is none: a serverless function loses its connections while it is suspended.
+   */
   #isOutage(): boolean {
     if (this.bus.mode !== 'degraded') return false;
-    const { redis } = this.bus.health();
-    return redis.attempts > 0 || redis.last_error !== null;
+    const { attempts, last_error } = this.bus.health().redis;
+    const { connects } = this.bus.stats();
+    if (connects === 0) return attempts > 0 || last_error !== null;
+    // The loss itself counts as an attempt.
+    return attempts > 1 || this.#reconnectingMs(connects) >= RECONNECT_MS;
+  }
+
+  /** Long pauses between checks count only in part, because the process may have been suspended. */
+  #reconnectingMs(connects: number): number {
+    const now = performance.now();
+    const last = this.#reconnect;
+    const elapsedMs =
+      connects === last.connects
+        ? last.elapsedMs + Math.min(now - last.checkedAt, 4 * POLL_MS)
+        : 0;
+    this.#reconnect = { connects, checkedAt: now, elapsedMs };
+    return elapsedMs;
   }
 
   /** Starts the work and waits for it, except in an outage. The result is then undefined. */
@@ -93,7 +115,8 @@ export class EventBusManager {
     const { signal } = ended;
     const outage = async () => {
       await setImmediate(); // an immediate error of the work comes first
-      while (!this.#isOutage()) await setTimeout(50, undefined, { signal });
+      while (!this.#isOutage())
+        await setTimeout(POLL_MS, undefined, { signal });
       return undefined;
     };
     try {
@@ -183,9 +206,17 @@ export class EventBusManager {
     const read = async (source: Source) =>
       (await this.bus.history({ type, limit, source })).map(toAppEvent);
     if (source === 'local' || this.#isOutage()) return read('local');
-    const found = await this.#unlessOutage(async () => {
-      if (this.bus.mode === 'degraded') await this.bus.connected();
-      const events = await read(source);
+    const found = await this.#unlessOutage(async (signal) => {
+      const readConnected = async () => {
+        while (this.bus.mode === 'degraded')
+          await setTimeout(POLL_MS, undefined, { signal });
+        return read(source);
+      };
+      // After a suspension, the bus may notice the loss only during the query.
+      const events = await readConnected().catch((error) => {
+        if (error.code !== 'EVBUS_EAWAY') throw error;
+        return readConnected();
+      });
       if (!this.oldHistory) return events;
       const old = await this.oldHistory.read(type, limit);
       return merge([...old, ...events]).slice(0, limit);

@@ -27,6 +27,10 @@ const bus = new Bus(settings, { env: true, logger });
 bus.on('config.template.invalidated', ({ data }) =>
   templates.delete(data.templateId),
 );
+bus.on('evbus.gap', () => {
+  templates.clear(); // invalidations may have been lost
+  logger.info('Template cache cleared');
+});
 bus.on('config.provider.invalidated', reloadProvider, {
   claim: 'music-service',
 });

@@ -18,6 +18,17 @@ B = Path(os.environ.get("B", "build")).resolve()
 BUILT = B / "migration.d"
 SOURCES = Path("examples/migration")
 PATIENCE = 40  # seconds
+PATIENT = {"EVBUS_REDIS_CONNECT_TIMEOUT": "30s", "EVBUS_REDIS_PING_TIMEOUT": "30s"}
+SLOW_RECONNECT = {"EVBUS_RECONNECT_BACKOFF": "500ms", "EVBUS_RECONNECT_BACKOFF_MAX": "500ms", **PATIENT}
+
+# A serverless platform suspends the process between calls.
+INVOKE = """
+    const { writeSync } = await import('node:fs');
+    async function invoke(name, call) {
+      writeSync(1, `before ${name}\\n`);
+      process.kill(process.pid, 'SIGSTOP');
+      writeSync(1, `${name} returned ${await call()}\\n`);
+    }"""
 
 
 def eventually(what: Callable[[], str], probe: Callable[[], Optional[T]]) -> T:
@@ -241,6 +252,57 @@ class Programs(unittest.TestCase):
         self.server.process.send_signal(signal.SIGCONT)
         old.expect("B789")
 
+    def invoke_after_suspension(self, function: Program, call: str) -> str:
+        """Closes the connections of a function that has stopped itself, and returns the output of its next call."""
+        state = Path(f"/proc/{function.process.pid}/stat")
+        function.expect(f"before {call}\n")
+        eventually(function.output, lambda: ") T " in state.read_text())
+        self.redis("client", "kill", "type", "normal")
+        self.redis("client", "kill", "type", "pubsub")
+        function.process.send_signal(signal.SIGCONT)
+        return function.expect(f"{call} returned (.*)\n")[1]
+
+    def stored(self, prefix: str) -> str:
+        return self.redis("xrange", prefix + "history:{0}", "-", "+")
+
+    def test_manager_reconnects_after_a_suspension(self) -> None:
+        code = """
+            await book('first');
+            await invoke('publish', () => book('second'));
+            await invoke('history', async () => {
+              return (await manager.getEventHistory('booked', 5, 'redis')).map((event) => event.metadata).join();
+            });"""
+        function = self.script(INVOKE + code, ENABLE_REDIS_EVENTS="true", REDIS_URL=self.url, **SLOW_RECONNECT)
+        self.invoke_after_suspension(function, "publish")
+        self.assertEqual(self.stored("rishi:").count('"second"'), 1)
+        self.redis("flushall")  # an answer from local memory would still have the events
+        self.assertEqual(self.invoke_after_suspension(function, "history"), "")
+
+    def test_manager_stops_waiting_for_a_hung_reconnect(self) -> None:
+        code = """
+            await book(1);
+            process.kill(Number(process.env.SERVER), 'SIGSTOP');
+            await book(2);
+            console.log('returned', manager.bus.mode);"""
+        env = {"EVBUS_REDIS_CONNECT_TIMEOUT": "10m", "EVBUS_OUTBOX_AGE": "10m", "SERVER": str(self.server.process.pid)}
+        env.update(EVBUS_REDIS_PING_INTERVAL="100ms", EVBUS_REDIS_PING_TIMEOUT="100ms")
+        self.script(code, ENABLE_REDIS_EVENTS="true", REDIS_URL=self.url, **env).expect("returned degraded")
+
+    def test_recipe_for_functions(self) -> None:
+        section = Path("man/evbus_scaling.7.md").read_text().split("## Serverless functions")[1]
+        recipe = re.findall(r"^```js\n(.*?)^```$", section, re.M | re.S)[0]
+        code = """
+            await announce({ id: 'first' });
+            await invoke('publish', () => announce({ id: 'second' }));
+            await invoke('history', async () => (await recentOrders()).length);
+            await invoke('claim', () => retryOnce(() => bus.claim('webhook', '1m')));"""
+        (BUILT / "function.mjs").write_text(recipe + INVOKE + code)
+        function = self.start("node", BUILT / "function.mjs", EVBUS_REDIS_URL=self.url, **SLOW_RECONNECT)
+        self.invoke_after_suspension(function, "publish")
+        self.assertEqual(self.stored("evbus:").count('"second"'), 1)
+        self.assertEqual(self.invoke_after_suspension(function, "history"), "2")
+        self.assertEqual(self.invoke_after_suspension(function, "claim"), "true")
+
     def test_manager_does_not_wait_in_an_outage(self) -> None:
         code = """
             await book(1);
@@ -299,6 +361,13 @@ class Programs(unittest.TestCase):
         health = json.loads(pods[1].get("/health/ready"))
         self.assertEqual(health["mode"], "degraded")
         self.assertEqual(health["checks"]["eventBus"], {"connected": False, "redisEnabled": False})
+
+    def test_pod_clears_its_cache_after_a_gap(self) -> None:
+        pod = self.start("node", BUILT / "musicService.js", "0", REDIS_URL=self.url)
+        eventually(pod.output, lambda: "pod.started" in self.stored("aiponge:"))
+        self.server.kill()
+        self.start("redis-server", "--port", "0", "--unixsocket", self.socket, "--save", "", "--dir", self.folder)
+        pod.expect("Template cache cleared")
 
     def test_programs_shut_down_in_an_outage(self) -> None:
         self.server.kill()
