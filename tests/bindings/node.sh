@@ -6,6 +6,7 @@ set -u
 B=$(realpath "${B:-build}")
 here=$B/languages/node
 tools=(eslint@9.9.1 @eslint/js@9.9.1 prettier@3.10.3 typescript@7.1.2 @types/node@20.9.5)
+tools+=(@opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.1)
 export EVBUS_LIBRARY=$B/libevbus.so.0 EVBUS_FFI_H=$B/evbus-ffi.h
 
 install_once() { # install_once FOLDER FILE [PACKAGE...]: again when the file has changed
@@ -37,6 +38,7 @@ lint) lint ;;
     check 'prettier, eslint and tsc' lint
     check 'tsc on the dashboard of evbus-gateway' "$here/node_modules/.bin/tsc" -p examples/tools/gateway/dashboard
     check 'its own tests' npm --prefix "$here/evbus" test
+    check 'the recipe for OpenTelemetry' node "$here/evbus/test/opentelemetry.js"
     check 'the package carries the reference' packs_reference
     check 'the program of the README' tests/harness/readme.sh node
     check 'the follow-up of the README' tests/harness/readme_follow_ups.sh node

@@ -4,7 +4,7 @@ RUNTIME_TESTS := python_oldest python_newest node_oldest node_newest java_newest
 SELECTED_RUNTIMES = $(or $(ONLY),$(RUNTIME_TESTS))
 
 conda_python_oldest = python=$(shell sed -n 's/^requires-python = ">=\(.*\)"/\1/p' examples/python/pyproject.toml)
-conda_python_newest = postgresql psycopg psycopg2 'pydantic>=2' django sqlalchemy python
+conda_python_newest = postgresql psycopg psycopg2 'pydantic>=2' django sqlalchemy opentelemetry-sdk python
 conda_node_oldest = nodejs=$(shell sed -n 's/^ *"node": ">=\(.*\)".*/\1/p' examples/node/package.json)
 conda_node_newest = nodejs
 conda_java_newest = 'openjdk>=22'

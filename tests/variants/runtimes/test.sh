@@ -18,6 +18,7 @@ python_*)
     if [ "$runtime" = python_newest ]; then
         check 'Django and SQLAlchemy' "$bin/python" "$tests/frameworks.py"
         check 'pydantic and PostgreSQL' "$bin/python" "$tests/libraries.py"
+        check 'the recipe for OpenTelemetry' "$bin/python" "$tests/tracing.py"
     fi
     ;;
 node_*) # not with "npm test", because Node.js 18 lacks --test-timeout
