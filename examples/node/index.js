@@ -241,6 +241,12 @@ class Bus {
   /** @type {Api['on']} */
   on(pattern, handler, ...options) {
     checkHandler(pattern, handler);
+    if (pattern === 'ready')
+      this.#warn(
+        "on('ready')",
+        pattern,
+        'names an event type, not the connection; await connected() for that',
+      );
     return this.#subscribe(pattern, toOptions(HANDLER_OPTIONS, options, this.#warn), {
       handle: traceHandler(this.#tracer, (event) => handler(event)),
       onError: (error, event) => this.#reportFailure(error, event),
