@@ -32,7 +32,7 @@ struct evb_poll {
     bool is_shared; /* the schedule belongs to a leader's name */
 
     /* any thread */
-    _Atomic int64_t covered_us; /* Unix time of the name's last finished poll; 0: it has not led */
+    _Atomic int64_t covered_us; /* Unix time of the name's last successful poll; 0: never led */
 
     /* loop only */
     struct evb_node node; /* among the bus's, which holds a reference to the subscription then */
@@ -93,12 +93,11 @@ static bool reaches_last_poll(const char *reason)
 static void end_call(struct evb_call *call, const struct evb_result *result)
 {
     struct evb_poll *poll = poll_of(call->sub);
-    if (call->is_poll && result->answer != EVB_ANSWER_NOT_CALLED &&
-        atomic_load(&poll->covered_us) &&
-        reaches_last_poll(evbus_event_field(call->event, "reason")))
-        atomic_store(&poll->covered_us, evbus_event_time_us(call->event));
     if (!call->is_poll || result->answer != EVB_ANSWER_HANDLED)
         return;
+    if (atomic_load(&poll->covered_us) &&
+        reaches_last_poll(evbus_event_field(call->event, "reason")))
+        atomic_store(&poll->covered_us, evbus_event_time_us(call->event));
     atomic_fetch_add_explicit(&call->sub->extra->polled, 1, memory_order_relaxed);
     evb_count(call->sub->metrics, EVB_COUNT_polls, 1);
 }

@@ -23,6 +23,7 @@ static struct {
 static atomic_int poll_count, takeover_count;
 static _Atomic int64_t last_at_ms, last_since_ms; /* of the last poll, for any reason */
 static atomic_bool holds_polls;                   /* polls block while it is set */
+static atomic_bool fails_polls;
 static const char *history;
 
 static int on_call(evbus_sub *sub, evbus_event *event, void *user)
@@ -42,7 +43,7 @@ static int on_call(evbus_sub *sub, evbus_event *event, void *user)
     takeover_count += reason && strcmp(reason, "takeover") == 0;
     while (reason && holds_polls)
         nap_us(1000);
-    return 0;
+    return fails_polls ? -1 : 0;
 }
 
 static void advance(int64_t ms)
@@ -66,7 +67,7 @@ static evbus *start(const char *options)
 static void setup(void)
 {
     poll_count = takeover_count = 0;
-    holds_polls = false;
+    holds_polls = fails_polls = false;
     history = "yes";
 }
 
@@ -226,6 +227,28 @@ START_TEST(since_covers_the_time_before_an_outage)
 }
 END_TEST
 
+/* In the second case, another leader makes the next poll. */
+START_TEST(next_poll_covers_failed_ones)
+{
+    evbus *bus = start(DAILY);
+    advance(DAY_MS + HOUR_MS);
+    fails_polls = true;
+    advance(2 * DAY_MS);
+    fails_polls = false;
+    if (_i) {
+        must_close(bus);
+        bus = start(DAILY);
+    }
+    advance(2 * DAY_MS);
+
+    ck_assert_int_eq(poll_count, 5);
+    for (int i = 1; i <= 3; i++)
+        ck_assert_int_eq(polls[i].since_ms, polls[0].at_ms);
+    ck_assert_int_eq(polls[4].since_ms, polls[3].at_ms);
+    bus_end(bus);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("leader_polls");
@@ -239,6 +262,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, poll_waits_until_redis_has_its_time, 0, 2);
     tcase_add_test(tests, unfinished_poll_is_not_repeated_and_the_next_covers_it);
     tcase_add_test(tests, since_covers_the_time_before_an_outage);
+    tcase_add_loop_test(tests, next_poll_covers_failed_ones, 0, 2);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }
