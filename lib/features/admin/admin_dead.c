@@ -29,9 +29,11 @@ static void fini(struct evb_admin *base)
 
 /* ---- rebuilding the original event ---- */
 
-static const char *const notes[] = {"dead.reason", "dead.group",    "dead.attempts",
-                                    "dead.id",     "dead.position", "dead.time",
-                                    "dead.source", "dead.pattern",  "dead.key"};
+#define NO_NODE "0000000000000000"
+
+static const char *const notes[] = {"dead.reason",   "dead.group",  "dead.attempts", "dead.id",
+                                    "dead.position", "dead.time",   "dead.source",   "dead.pattern",
+                                    "dead.key",      "dead.request"};
 
 static bool is_note(const char *name)
 {
@@ -72,14 +74,35 @@ static int take_fields(evbus_event *event, const evbus_event *letter)
     return rc;
 }
 
+static bool was_request(const evbus_event *letter)
+{
+    return evbus_event_attr(letter, "dead.request") != NULL;
+}
+
+/* The request has no deadline, and its reply goes to an inbox that no bus has. Responders of any
+ * version can answer that. */
+static int make_request(evbus_event *event, const struct evb_partition *part)
+{
+    size_t length = strlen(part->inbox);
+    char *channel = (char *)evb_event_keep(event, part->inbox, length);
+    event->exchange = channel ? evb_event_exchange(event) : NULL;
+    if (!event->exchange)
+        return EVBUS_ENOMEM;
+    memcpy(channel + length - EVB_NODE_LENGTH, NO_NODE, sizeof NO_NODE);
+    event->exchange->reply_to = (struct evb_text){channel, (uint32_t)length};
+    return 0;
+}
+
 /* Writes the envelope with the position at its end, as in a group's stream. The node is all zeros,
  * because the letter does not record which bus published the event. */
-static void put_event(struct evb_buf *out, const evbus_event *letter, const char *position)
+static void put_event(struct evb_buf *out, const struct evb_partition *part,
+                      const evbus_event *letter, const char *position)
 {
     size_t length = letter->type.length - strlen(EVB_DEAD_SUFFIX);
     evbus_event *event = evb_event_make(letter->type.ptr, length, NULL, 0, true);
     if (event && take_fields(event, letter) == 0 &&
-        evb_event_freeze(event, "0000000000000000", NULL) == 0) {
+        (!was_request(letter) || make_request(event, part) == 0) &&
+        evb_event_freeze(event, NO_NODE, NULL) == 0) {
         evb_codec_write_plain(out, event);
         if (*position && !out->failed) {
             out->length--;
@@ -166,13 +189,14 @@ static void add_retry_args(struct settle *call, const evbus_event *letter)
     type = *type ? type : own_type;
     snprintf(call->group, sizeof call->group, "%s of %s", group, type);
     if (evbus_event_attr(letter, "dead.id") && has_data(letter))
-        put_event(&envelope, letter, position);
+        put_event(&envelope, part, letter, position);
     evb_grouped_add_key(groups, &args->keys, "group", group, part->prefix, type);
     EVB_WORDS(&args->keys, evb_redis_key(&part->redis, EVB_KEY_GROUPS));
     evb_grouped_add_key(groups, &args->keys, key ? "line" : "group", group, part->prefix, type);
     evb_words_printf(&args->values, "%s%s", part->prefix, type);
     EVB_WORDS(&args->values, group, attr_or_empty(letter, "dead.id"), position,
-              envelope.length && !envelope.failed ? envelope.data : "", key ? key : "");
+              envelope.length && !envelope.failed ? envelope.data : "", key ? key : "",
+              was_request(letter) ? NO_NODE : "");
     args->values.encoded.failed |= envelope.failed;
     evb_buf_fini(&envelope);
 }

@@ -38,6 +38,8 @@ static int explain(evbus_event *letter, const evbus_event *event, const struct e
         rc = evbus_event_set_attr(letter, "dead.position", position);
     if (!rc && event->source.length)
         rc = evbus_event_set_attr(letter, "dead.source", event->source.ptr);
+    if (!rc && evb_event_is_request(event))
+        rc = evbus_event_set_attr(letter, "dead.request", "yes");
     return rc;
 }
 
@@ -65,7 +67,7 @@ static void write_type(char type[EVB_TYPE_MAX + 1], const char *of)
 static int copy_attrs(evbus_event *letter, const evbus_event *event)
 {
     static const char *const optional[] = {"dead.pattern", "dead.key", "dead.position",
-                                           "dead.source"};
+                                           "dead.source", "dead.request"};
     uint32_t kept = letter->attr_count;
     int rc = evb_event_copy_attrs(letter, event);
     for (uint32_t i = kept; i < letter->attr_count; i++) {

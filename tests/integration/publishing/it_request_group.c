@@ -261,6 +261,67 @@ START_TEST(request_reaches_an_unknown_group)
 }
 END_TEST
 
+static evbus_event *find_letter(int deaths)
+{
+    expect_stat(service, "group_dead", deaths, SOON);
+    evbus_list *letters = evbus_history(caller, "dead=yes", suite_patience(SOON));
+    ck_assert_int_eq(evbus_list_count(letters), 1);
+    evbus_event *letter = evbus_event_ref(evbus_list_at(letters, 0));
+    evbus_list_free(letters);
+    return letter;
+}
+
+/* The request fails twice. In the second case, an attribute makes Redis keep the original event
+ * beside the letter, with its deadline. */
+START_TEST(dead_request_returns_as_one_whose_reply_is_discarded)
+{
+    static const char data[] = "{\"n\":1,\"replyTo\":\"evbus:inbox:1\",\"deadline\":5}";
+    struct result result = {0};
+    begin();
+    evbus_queue *queue = evbus_queue_open(service, NULL);
+    evbus_sub *sub =
+        must_confirm(evbus_queue_subscribe(queue, "charge", "group=g retries=0 ack=explicit", 0));
+    connect_caller();
+    evbus_event *request = evbus_event_new("charge");
+    must(evbus_event_set_json(request, data, strlen(data)) == 0);
+    must(evbus_event_set_attr(request, _i ? "dead.note" : "note", "kept") == 0);
+    must(evbus_request_async(caller, request, "timeout=10m", on_result, &result) == 0);
+    evbus_event_unref(request);
+
+    request = next(queue, 1);
+    for (int deaths = 1; deaths <= 2; deaths++) {
+        must(evbus_event_fail(request, -1, "the bank is down") == 0);
+        evbus_event_unref(request);
+        evbus_event *letter = find_letter(deaths);
+        ck_assert_str_eq(evbus_event_attr(letter, "dead.request"), "yes");
+        if (deaths == 1) {
+            evbus_clock_advance(DEADLINE_MS + 1, NULL, NULL);
+            expect_count(&result.ends, 1, SOON);
+        }
+        must(evbus_dead_retry(service, letter, suite_patience(SOON)) == 1);
+        evbus_event_unref(letter);
+
+        request = next(queue, 1);
+        ck_assert_int_eq(evbus_event_deadline_ms(request), INT64_MAX);
+        ck_assert_str_eq(evbus_event_data(request, NULL), data);
+        ck_assert_int_eq(evbus_event_attr_count(request), 1);
+    }
+
+    int64_t late_replies = evbus_stat(caller, "late_replies");
+    ck_assert_int_eq(reply_to(request), 0);
+    must_ack(request);
+    expect_removed("charge");
+    ck_assert_int_eq(evbus_flush(service, suite_patience(SOON)), 0);
+    evbus_list *letters = evbus_history(caller, "dead=yes", suite_patience(SOON));
+    ck_assert_int_eq(evbus_list_count(letters), 0);
+    ck_assert_int_eq(evbus_stat(caller, "late_replies"), late_replies);
+    evbus_list_free(letters);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("requests in groups");
@@ -268,5 +329,6 @@ int main(int argc, char **argv)
     suite_add(suite, "request_reaches_an_unknown_group", request_reaches_an_unknown_group, 90);
     suite_add_realtime(suite, "realtime", failure_replaces_the_timeout_of_a_waiting_thread, 90);
     suite_add_loop(suite, NULL, last_attempt_follows_the_deadline, 90, 2);
+    suite_add_loop(suite, NULL, dead_request_returns_as_one_whose_reply_is_discarded, 90, 2);
     return suite_run(suite, argc, argv);
 }

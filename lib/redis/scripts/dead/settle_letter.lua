@@ -3,7 +3,8 @@
 -- KEYS   the seven of unread.lua; to put the event back also the group's stream, the registry and the group's line
 -- ARGV   the letter's id, a name for this call, time to live of the notes (ms), the letter's time (ms) if it was
 --        stored when it was published or 0; to put the event back also its channel, the group, the event's id, its
---        position or "", its envelope or "" (the letter lacks a part of it), and its key or "" (the line is not used)
+--        position or "", its envelope or "" (the letter lacks a part of it), its key or "" (the line is not used),
+--        and for a request the node that replaces its requester, or ""
 -- reply  1 (done, by this call), 0 (settled before), -1 (there is no such group any more) or
 --        -2 (the event is not in the letter, the store or the history)
 --
@@ -19,13 +20,23 @@ local note
 local group_stream, registry, line = KEYS[8], KEYS[9], KEYS[10]
 local id, call_name, notes_ttl, letter_time = ARGV[1], ARGV[2], ARGV[3], tonumber(ARGV[4])
 local channel, group, event_id, position, envelope, key = ARGV[5], ARGV[6], ARGV[7], ARGV[8], ARGV[9], ARGV[10]
+local new_requester = ARGV[11] or ''
+
+-- A request loses its requester and its deadline, which precede the attributes and the data.
+local function read_original()
+  local event = redis.call('HGET', letters, 'o ' .. id)
+  local channel_end = event and new_requester ~= '' and string.match(event, ',"replyTo":".-inbox:[^"]*()"')
+  if not channel_end then return event end
+  local rest = string.gsub(string.sub(event, channel_end), '^","deadline":%d+', '"')
+  return string.sub(event, 1, channel_end - #new_requester - 1) .. new_requester .. rest
+end
 
 -- The history may still have the event as it was published.
 local function find_event()
   local entry = position ~= '' and redis.call('XRANGE', stream, position, position)[1]
   local is_same = entry and entry[2][HISTORY.channel] == channel and
       string.find(entry[2][HISTORY.event], '"' .. event_id .. '"', 1, true)
-  return is_same and entry[2][HISTORY.event] or redis.call('HGET', letters, 'o ' .. id) or envelope
+  return is_same and entry[2][HISTORY.event] or read_original() or envelope
 end
 
 local function put_back(event)
