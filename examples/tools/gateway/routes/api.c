@@ -194,6 +194,23 @@ static bool read_event_id(struct request *request, evbus_event *event)
     return true;
 }
 
+/* The gateway shows bytes under these keys, so clients also try to post them. */
+static void warn_of_base64(const json_t *body)
+{
+    static bool has_warned;
+    const char *key = json_object_get(body, "dataBase64") ? "dataBase64" : "data_base64";
+    bool has_data = data_key(body) && !json_is_null(json_object_get(body, data_key(body)));
+    if (has_warned || has_data || !json_is_string(json_object_get(body, key)))
+        return;
+
+    fprintf(
+        stderr,
+        "evbus-gateway: a request has %s and no payload, so its event has that attribute and "
+        "no data: send bytes as a Base64 string in payload, and decode them in the subscriber\n",
+        key);
+    has_warned = true;
+}
+
 static void publish(struct request *request, json_t *body)
 {
     json_t *options = json_object_get(body, "options");
@@ -231,6 +248,7 @@ static void publish(struct request *request, json_t *body)
     correlation_set_id(request, event);
     if (fill_event(request, event, body) && read_event_id(request, event) &&
         read_confirm(request, local_only, &confirm)) {
+        warn_of_base64(body);
         correlation_set_trace(request, event);
         publisher_submit(request, event, target, confirm);
     }
