@@ -258,7 +258,8 @@ static int run_leaders(struct cli *cli, int argc, char **argv)
 #define MOVE_NOTES                                                                                 \
     "move changes the checkpoint of a stopped or crashing subscription, after showing\n"           \
     "what that skips or repeats. WHEN is next (past one event), now, all, an age\n"                \
-    "(10m), an RFC 3339 time, or the position after which it is to resume.\n"
+    "(10m), an RFC 3339 time, or the position after which it is to resume.\n"                      \
+    "An age moves the checkpoint forward if the subscription is further behind.\n"
 
 const struct cli_command cli_durables = {
     .name = "durables",
@@ -266,12 +267,13 @@ const struct cli_command cli_durables = {
     .subcommands = "list delete move skip",
     .summary = "List durable subscriptions, move or delete one, or skip an event",
     .notes = COLUMN_NOTES MOVE_NOTES
+    "PATTERN selects only the preview: a forward move also skips all other types.\n"
     "delete removes the checkpoint of a subscription that has no holder.\n"
     "skip makes a running subscription or leader pass an event that it is retrying.\n"
     "\n"
     "Examples:\n"
     "  evbus durables\n"
-    "  evbus durables move totals 10m\n"
+    "  evbus durables move totals 2026-01-02T03:04:05Z\n"
     "  evbus durables delete audit\n",
     .flags = flags,
     .run = run_durables,

@@ -4,6 +4,7 @@
 #include "fields.h"
 #include "output.h"
 #include "print.h"
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -81,6 +82,25 @@ static void write_sample_type(const char *pattern, char type[PATTERN_ROOM])
         *wildcard = '_';
 }
 
+/* A bus that may not use the history reports no position. Returns the error. */
+static int fail_without_history(evbus *bus)
+{
+    char *text = evbus_health_json(bus), message[600];
+    json_t *health = text ? json_loads(text, 0, NULL) : NULL;
+    const char *refusal = field_text(json_object_get(health, "history"), "reason", NULL);
+    int code = refusal ? EVBUS_EDENIED : EVBUS_ENOTSUP;
+    if (refusal)
+        snprintf(message, sizeof message,
+                 "moving a checkpoint needs the history's permissions, which evbus doctor "
+                 "checks: %s",
+                 refusal);
+    else
+        snprintf(message, sizeof message, "moving a checkpoint needs history.enabled=yes");
+    json_decref(health);
+    evbus_string_free(text);
+    return evbus_set_error(code, message);
+}
+
 /* Finds the position at which from=WHEN starts, which a resumable subscription reports first. A
  * history query would go by timestamps, which can be much older. False: the error is set. */
 static bool resolve_when(const struct move *move, const char *when, const char *pattern,
@@ -103,8 +123,11 @@ static bool resolve_when(const struct move *move, const char *when, const char *
         if ((rc = evbus_queue_next(queue, move->search.wait_ms, &event, NULL)) != 1)
             break;
         const char *from = evbus_event_field(event, "from");
-        if (from && strcmp(evbus_event_type(event), "evbus.position") == 0)
+        bool is_position = strcmp(evbus_event_type(event), "evbus.position") == 0;
+        if (is_position && from)
             snprintf(to, POSITION_ROOM, "%s", from);
+        else if (is_position)
+            rc = fail_without_history(move->search.bus);
         evbus_event_unref(event);
     }
 
@@ -202,25 +225,27 @@ static void keep_rows(json_t *rows, const char *key, const char *value) /* NULL:
 }
 
 /* A durable subscription has one checkpoint for any pattern, and Redis records only the last one
- * that was used. With sharding, a name can have several rows, each for one type. */
-static void override_pattern(const struct move *move, json_t *row)
+ * that was used. With sharding, a name can have several rows, each for one type. True: the
+ * patterns differ. */
+static bool override_pattern(const struct move *move, json_t *row)
 {
     const char *stored = field_text(row, "pattern", move->pattern);
-    if (strcmp(stored, move->pattern) != 0)
-        cli_note(move->search.cli,
-                 "%s last subscribed to %s: the checkpoint moves for those events too, but only %s "
-                 "is shown",
-                 move->name, stored, move->pattern);
+    bool differs = strcmp(stored, move->pattern) != 0;
+    if (differs)
+        cli_error("%s last subscribed to %s: the checkpoint moves for those events too, but only "
+                  "%s is shown and counted",
+                  move->name, stored, move->pattern);
     json_object_set_new(row, "pattern", json_string(move->pattern));
+    return differs;
 }
 
-static int select_checkpoints(const struct move *move, json_t *rows)
+static int select_checkpoints(const struct move *move, json_t *rows, bool *hides_types)
 {
     keep_rows(rows, "name", move->name);
     keep_rows(rows, "position", NULL);
     bool is_single_durable = move->command == &cli_durables && json_array_size(rows) == 1;
-    if (is_single_durable && move->pattern)
-        override_pattern(move, json_array_get(rows, 0));
+    *hides_types =
+        is_single_durable && move->pattern && override_pattern(move, json_array_get(rows, 0));
     keep_rows(rows, "pattern", move->pattern);
     if (json_array_size(rows))
         return CLI_OK;
@@ -242,6 +267,31 @@ static void warn_of_trimming(const json_t *row)
                   field_text(row, "pattern", ""));
 }
 
+static long long total_of(const json_t *rows, const char *key)
+{
+    long long total = 0;
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        total += field_number(json_array_get(rows, i), key);
+    return total;
+}
+
+/* Ages begin with a number and end with a unit. Unlike times, they have no colon. */
+static bool is_age(const char *when)
+{
+    return isdigit((unsigned char)when[*when == '-']) &&
+           isalpha((unsigned char)when[strlen(when) - 1]) && !strchr(when, ':');
+}
+
+/* Whoever gives an age usually wants to go back. */
+static void warn_of_forward_age(const struct move *move, const json_t *rows)
+{
+    long long skipped = total_of(rows, "skipped");
+    if (skipped > 0 && is_age(move->when))
+        cli_error("warning: %s is more than %s behind, so this moves it forward and skips %lld "
+                  "unhandled event%s; to handle events again, give a time before its checkpoint",
+                  move->name, move->when, skipped, skipped == 1 ? "" : "s");
+}
+
 /* Removes the rows that would not change. Returns the exit status. */
 static int preview(const struct move *move, json_t *rows)
 {
@@ -255,6 +305,7 @@ static int preview(const struct move *move, json_t *rows)
     output_flush();
     for (size_t i = 0; i < json_array_size(rows); i++)
         warn_of_trimming(json_array_get(rows, i));
+    warn_of_forward_age(move, rows);
 
     bool is_next = strcmp(move->when, "next") == 0;
     if (evbus_stat(move->search.bus, "decode_errors") > 0) {
@@ -300,20 +351,36 @@ static int apply(const struct move *move, const json_t *row)
     if (evbus_durable_move(move->search.bus, field_text(row, "kind", ""), move->name, pattern, at,
                            field_text(row, "to", ""), move->holder_ms) < 0)
         return cli_fail();
-    cli_note(move->search.cli, "moved; to undo: evbus %s move %s%s %s %s", move->command->name,
-             end_of_flags(move->name, pattern), quote(move->name, quoted[0]), at,
-             quote(pattern, quoted[1]));
+    cli_note(move->search.cli,
+             "moved; to undo, with the same connection options: evbus %s move %s%s %s %s",
+             move->command->name, end_of_flags(move->name, pattern), quote(move->name, quoted[0]),
+             at, quote(pattern, quoted[1]));
     return CLI_OK;
+}
+
+/* The patterns of a leader can move in both directions. Returns the exit status. */
+static int confirm(const struct move *move, const json_t *rows, bool hides_types)
+{
+    const char *command = move->command->name;
+    long long skipped = total_of(rows, "skipped"), repeated = total_of(rows, "repeated");
+    bool is_partial = hides_types || evbus_stat(move->search.bus, "decode_errors") > 0;
+    const char *rest = is_partial ? ", and may affect others that are not shown" : "";
+    if (skipped && repeated)
+        return cli_confirm(command, "moving %s skips %lld event%s and repeats %lld%s", move->name,
+                           skipped, skipped == 1 ? "" : "s", repeated, rest);
+    return cli_confirm(command, "moving %s %s %lld event%s%s", move->name,
+                       skipped ? "forward skips" : "back repeats", skipped + repeated,
+                       skipped + repeated == 1 ? "" : "s", rest);
 }
 
 int move_checkpoints(const struct move *move, json_t *rows)
 {
-    const char *command = move->command->name;
-    int status = select_checkpoints(move, rows);
+    bool hides_types;
+    int status = select_checkpoints(move, rows, &hides_types);
     if (status == CLI_OK)
         status = preview(move, rows);
     if (status == CLI_OK && json_array_size(rows) && !move->yes)
-        status = cli_confirm(command, "%s move changes the checkpoint of %s", command, move->name);
+        status = confirm(move, rows, hides_types);
     for (size_t i = 0; status == CLI_OK && i < json_array_size(rows); i++)
         status = apply(move, json_array_get(rows, i));
     return status;
