@@ -5,6 +5,7 @@
 #include "harness/program.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
+#include "harness/until.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -174,13 +175,18 @@ static void expect_effect(struct preview preview, const char *pattern, int befor
                   pattern, preview.count, preview.first, preview.last, after, before);
 }
 
-/* A recent position is often an earlier checkpoint, as when an operator undoes a move. */
-static const char *choose_when(void)
+/* An earlier checkpoint of the pattern is what an operator gives to undo a move. */
+static const char *choose_when(int earlier_checkpoint)
 {
     static const char *const words[] = {"next", "next", "now", "all", "1h"};
-    if (roll(2))
+    switch (roll(3)) {
+    case 0:
         return words[roll(COUNT(words))];
-    return events[event_count - 1 - roll(event_count < 16 ? event_count : 16)].position;
+    case 1:
+        return events[earlier_checkpoint].position;
+    default:
+        return events[event_count - 1 - roll(event_count < 16 ? event_count : 16)].position;
+    }
 }
 
 START_TEST(next_holder_does_what_the_preview_says)
@@ -193,15 +199,18 @@ START_TEST(next_holder_does_what_the_preview_says)
     admin = server_bus(server, NULL);
     expect_connected(admin, SOON);
     run_holder(patterns[0]);
+    int last_handled[COUNT(patterns)] = {0};
 
     for (int round = 0; round < suite_rounds(ROUNDS) && round < ROUNDS; round++) {
-        const char *pattern = patterns[roll(COUNT(patterns))];
+        int choice = roll(COUNT(patterns));
+        const char *pattern = patterns[choice];
         for (int left = roll(6); left > 0; left--)
             publish(types[roll(COUNT(types))]);
         publish(types[0]);
         int before = crash_holder(pattern);
-        struct preview preview = move(choose_when(), pattern);
+        struct preview preview = move(choose_when(last_handled[choice]), pattern);
         expect_effect(preview, pattern, before, run_holder(pattern));
+        last_handled[choice] = event_count - 1;
     }
     bus_end(admin);
     server_free(server);

@@ -44,7 +44,10 @@ for _, field in ipairs(fields) do
   if field == 'place' then
     redis.call('HSET', key, field, to, 'epoch', epoch)
   else
-    redis.call('HSET', key, field, to .. ' ' .. epoch)
+    local checkpoint, inherited = to .. ' ' .. epoch, string.gsub(field, '^place', 'inherited')
+    redis.call('HSET', key, field, checkpoint)
+    -- Otherwise the next holder would replace it with the later checkpoint of a wider pattern (inherit.lua).
+    if known[inherited] == checkpoint then redis.call('HSET', key, inherited, '') end
   end
 end
 if known.owner then redis.call('HSET', key, 'owner', 'operator') end
