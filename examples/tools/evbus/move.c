@@ -89,13 +89,8 @@ static int fail_without_history(evbus *bus)
     json_t *health = text ? json_loads(text, 0, NULL) : NULL;
     const char *refusal = field_text(json_object_get(health, "history"), "reason", NULL);
     int code = refusal ? EVBUS_EDENIED : EVBUS_ENOTSUP;
-    if (refusal)
-        snprintf(message, sizeof message,
-                 "moving a checkpoint needs the history's permissions, which evbus doctor "
-                 "checks: %s",
-                 refusal);
-    else
-        snprintf(message, sizeof message, "moving a checkpoint needs history.enabled=yes");
+    snprintf(message, sizeof message, "moving a checkpoint needs the history: %s",
+             refusal ? refusal : "set history.enabled=yes");
     json_decref(health);
     evbus_string_free(text);
     return evbus_set_error(code, message);
