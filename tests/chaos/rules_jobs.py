@@ -330,7 +330,10 @@ def offer_problem(run: Run, offers: list[Offer]) -> str:
     # The old master may have accepted the id until the end of a failover.
     protected = [offer for offer in acked if "publish.replicas" in offer.process.settings
                  or not overlaps(rollback_spans(run), first.at, offer.reported)]
-    trimmed = any(first.at < run.time_of(oldest) for _, oldest in run.trims[run.partitions[first.type]])
+    # After a step back, positions keep the time that the clock had reached.
+    offered = run.servers_time(first.at) - CLOCK_TOLERANCE
+    trimmed = any(first.at < run.time_of(oldest) or offered < oldest[0] / 1000
+                  for _, oldest in run.trims[run.partitions[first.type]])
     if copies > 1 or sum(offer.receivers >= 0 for offer in protected) > 1:
         return "was accepted twice"
     if protected and not copies and not trimmed:
