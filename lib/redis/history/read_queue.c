@@ -7,6 +7,7 @@
 
 enum { READS_MIN = 4, SHARERS_MAX = 1024, CANDIDATES_MAX = 4096 };
 enum { FIRST_BYTES = 32 << 10, CUT_MS = 60000, VOLUME_FACTOR = 8 };
+enum { FULL_LINK_ROUND_TRIPS = 4, FULL_LINK_US = 20000 };
 enum { OVERTAKE_FACTOR = 8, OVERTAKE_INTERVAL = 16 };
 enum { WILDCARDS_MAX = 8 }; /* with one literal prefix; filter.lua does not apply more */
 
@@ -30,8 +31,11 @@ static struct evb_read *read_of(struct evb_node *node)
     return evb_container(node, struct evb_read, node);
 }
 
+/* On a full link, parallel reads would only carry the same events several times. */
 static int limit_of(const struct evb_read_queue *queue)
 {
+    if (queue->is_link_full)
+        return 1;
     return (int)evb_min(READS_MIN + queue->asks->round_trip_us / 1000, EVB_READS_MAX);
 }
 
@@ -212,7 +216,7 @@ static void send_next(struct evb_read_queue *queue)
 
 static void send_waiting(struct evb_read_queue *queue)
 {
-    while (!queue->answering && queue->in_flight < limit_of(queue) &&
+    while (!queue->holds && queue->in_flight < limit_of(queue) &&
            !evb_list_empty(&queue->waiting)) {
         let_large_read_overtake(queue);
         send_next(queue);
@@ -306,19 +310,27 @@ static void adapt_budget(const struct evb_read_command *command, const struct ev
         queue->budget = evb_min(queue->budget, FIRST_BYTES);
 }
 
+static bool has_filled_link(const struct evb_read_command *command)
+{
+    struct evb_transfer transfer = evb_page_transfer(command->queue->asks, 0, command->sent);
+    return transfer.receiving_us > FULL_LINK_ROUND_TRIPS * transfer.round_trip_us + FULL_LINK_US;
+}
+
 static void on_reply(const struct evb_reply *reply, void *user)
 {
     struct evb_read_command *command = user;
     struct evb_read_queue *queue = command->queue;
     if (command->is_shared)
         adapt_budget(command, reply);
+    if (evb_stream_is_page(reply))
+        queue->is_link_full = has_filled_link(command);
 
-    queue->answering++;
+    queue->holds++;
     if (evb_stream_is_page(reply))
         deliver_page(command, reply);
     else
         deliver_failure(command, reply);
-    queue->answering--;
+    queue->holds--;
 
     end_command(command);
     if (reply)
@@ -342,9 +354,22 @@ void evb_read_queue_add(struct evb_read_queue *queue, struct evb_read *read)
         send_waiting(queue);
 }
 
+void evb_read_queue_hold(struct evb_read_queue *queue)
+{
+    queue->holds++;
+}
+
+void evb_read_queue_release(struct evb_read_queue *queue)
+{
+    queue->holds--;
+    if (queue->shared == 0)
+        send_waiting(queue);
+}
+
+/* A reader of a shared page stays with the others. */
 bool evb_read_queue_allows_pipelining(const struct evb_read_queue *queue)
 {
-    return evb_list_empty(&queue->waiting) &&
+    return evb_list_empty(&queue->waiting) && !queue->decoded &&
            queue->pipelined < limit_of(queue) * EVB_PIPELINE_DEPTH;
 }
 

@@ -47,8 +47,9 @@ struct evb_read_queue {
         struct evb_sent sent;
     } commands[EVB_READS_MAX];
     int in_flight, shared;   /* commands; those of several reads */
+    bool is_link_full;       /* the last page took much longer to arrive than a round trip */
     int overtake_wait;       /* commands that must be sent before a read may overtake again */
-    int answering;           /* replies that are being delivered; meanwhile, nothing is sent */
+    int holds;               /* see evb_read_queue_hold(); each reply holds the queue too */
     int pipelined;           /* pages that readers have in their own pipelines */
     int64_t budget;          /* bytes of a shared page */
     int64_t cut_ms;          /* monotonic: when one was last lost with its connection; 0: never */
@@ -61,6 +62,9 @@ void evb_read_queue_init(struct evb_read_queue *queue, struct evb_stream *stream
                          struct evb_asks *asks);
 /* Sends the read now or in its turn. A read that already waits keeps its turn. */
 void evb_read_queue_add(struct evb_read_queue *queue, struct evb_read *read);
+/* Nothing is sent until the release, so the reads that are added meanwhile can share a command. */
+void evb_read_queue_hold(struct evb_read_queue *queue);
+void evb_read_queue_release(struct evb_read_queue *queue);
 bool evb_read_queue_allows_pipelining(const struct evb_read_queue *queue);
 
 /* The readers of a shared page also share its events. Returns a reference to the event that an
