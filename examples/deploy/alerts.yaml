@@ -206,6 +206,18 @@ groups:
             retired, run {{ if eq $labels.kind "leader" }}"evbus leaders delete NAME"
             {{- else }}"evbus durables delete NAME"{{ end }}.
 
+      - alert: EvbusSubscriptionBehind
+        expr: >-
+          evbus_history_lag_seconds > 300 and delta(evbus_history_lag_seconds[5m]) > 0
+          unless ignoring (pattern, mode) evbus_mode{mode="degraded"} == 1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: >-
+            The subscription to {{ $labels.pattern }} of {{ $labels.bus }} ({{ $labels.instance }}) is
+            {{ printf "%.0f" $value }} s behind and losing ground, so the history may lose its events.
+            Its handler or its link to Redis is too slow; see "A slow subscriber".
+
       # A source counts as readable if one gateway has read it without a failure for two minutes.
       # The rule also fires for a day after the last gateway has gone.
       - alert: EvbusFleetUnknown

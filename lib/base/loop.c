@@ -118,6 +118,7 @@ void evb_loop_begin(struct evb_loop *loop)
 static void end_round(struct evb_loop *loop)
 {
     int64_t took_ms = evb_loop_lag_ms(loop);
+    loop->busy_ms += took_ms;
     if (took_ms > atomic_load_explicit(&loop->longest_ms, memory_order_relaxed))
         atomic_store_explicit(&loop->longest_ms, took_ms, memory_order_relaxed);
     atomic_store_explicit(&loop->begun_ms, 0, memory_order_relaxed);

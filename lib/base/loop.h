@@ -53,6 +53,7 @@ struct evb_loop {
     bool crowded;             /* this turn: what more comes from Redis would only be dropped */
     bool lingers;             /* this turn, before it sleeps */
     int quick_sleeps;         /* in a row, each ended by a post */
+    int64_t busy_ms;          /* the time of all iterations so far */
     int64_t slept_us;         /* when it last went to sleep; monotonic */
     void (*gone)(void *user); /* see evb_loop_stop_alone() */
     void *gone_user;

@@ -18,22 +18,44 @@ struct evb_via *evb_interest_find(struct evbus *bus, const char *name, size_t le
     return evb_map_get(map_of(bus, pattern), name, length);
 }
 
+/* Subscribes or unsubscribes in one partition. False: no memory. */
+static bool want_in(struct evb_partition *part, const struct evb_via *via, bool wanted)
+{
+    const char *name = via->part ? via->name : part->all;
+    bool pattern = via->part && via->pattern;
+    if (wanted)
+        return evb_subs_add(&part->redis.subs, name, strlen(name), pattern) == 0;
+    evb_subs_remove(&part->redis.subs, name, strlen(name), pattern);
+    return true;
+}
+
 /* Asks Redis for its topics, or not any more. False: no memory. */
 static bool want(struct evbus *bus, const struct evb_via *via, bool wanted)
 {
     bool good = true;
-    EVB_PARTITIONS(bus, part) {
-        const char *name = via->part ? via->name : part->all;
-        size_t length = strlen(name);
-        bool pattern = via->part && via->pattern;
-        if (via->part && via->part != part)
-            continue;
-        if (wanted)
-            good = good && evb_subs_add(&part->redis.subs, name, length, pattern) == 0;
-        else
-            evb_subs_remove(&part->redis.subs, name, length, pattern);
-    }
+    EVB_PARTITIONS(bus, part)
+        if (!via->part || via->part == part)
+            good = good && want_in(part, via, wanted);
     return good;
+}
+
+void evb_interest_leave(struct evb_via *via, struct evb_partition *part)
+{
+    via->left |= evb_partition_bit(part);
+    want_in(part, via, false);
+}
+
+void evb_interest_return(struct evb_via *via, struct evb_partition *part)
+{
+    if (evb_interest_is_left(via, part))
+        want_in(part, via, true);
+}
+
+static void return_for_newcomer(struct evbus *bus, struct evb_entry *entry)
+{
+    if (entry->absence == EVB_ENTRY_JOINED)
+        EVB_PARTITIONS(bus, part)
+            evb_interest_return(entry->via, part);
 }
 
 static struct evb_via *via_get(struct evbus *bus, struct evb_partition *part, const char *name,
@@ -122,6 +144,9 @@ static void enter(struct evbus *bus, struct evb_entry *entry)
     entry->via = via;
     evb_entry_ref(entry);
     evb_list_push(&via->entries, &entry->via_node);
+    if (via->left)
+        evb_entry_set_absence(entry, EVB_ENTRY_JOINED);
+    return_for_newcomer(bus, entry);
     show(via, entry);
 }
 
@@ -129,6 +154,7 @@ static void leave(struct evbus *bus, struct evb_entry *entry)
 {
     struct evb_via *via = entry->via;
     entry->via = NULL;
+    evb_entry_set_absence(entry, EVB_ENTRY_PRESENT);
     evb_list_remove(&entry->via_node);
     evb_entry_unref(entry);
     if (!evb_list_empty(&via->entries))
@@ -158,6 +184,7 @@ static void look(struct evb_job *job)
         leave(bus, entry);
     else if (entry->via) /* a subscription that replaces the last one marks the entry as pending */
         show(entry->via, entry);
+    return_for_newcomer(bus, entry);
     warn_newcomer(bus, entry);
     evb_entry_unref(entry);
 }
@@ -278,6 +305,7 @@ void evb_interest_lost(struct evb_partition *part)
     for (int pattern = 0; pattern <= 1; pattern++)
         EVB_MAP_EACH(map_of(part->bus, pattern), slot) {
             struct evb_via *via = slot->value;
+            evb_interest_return(via, part);
             if (!via->part || via->part == part)
                 set_state(via, part, EVB_TOPIC_NEW);
         }

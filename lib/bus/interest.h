@@ -11,6 +11,10 @@ struct evb_via { /* one channel or pattern on the wire */
     struct evb_partition *part; /* that of its types; NULL: it has topics in all */
     uint64_t live, refused;     /* bits: in which partitions it is so */
     uint64_t starved;           /* bits: refused at maxmemory, and still pending */
+    uint64_t left;              /* bits: live, but unsubscribed for now; see absence.h */
+    int64_t left_ms;            /* server time: since when any bit is set */
+    int64_t recheck_ms;         /* monotonic: no absence begins before */
+    int64_t warned_ms;          /* monotonic: when an absence was last logged */
     int wire;                   /* EVB_WIRE_* */
     enum evb_right lacks;       /* REFUSED: what is missing */
     uint64_t foreign_count;     /* the bus's, when it last brought such a message */
@@ -30,6 +34,16 @@ void evb_interest_warn(struct evbus *bus, struct evb_via *via, const char *name,
 bool evb_interest_is_live(const struct evb_via *via, const struct evb_partition *part);
 /* Does that partition refuse it at maxmemory? `via` NULL: no. */
 bool evb_interest_is_starved(const struct evb_via *via, const struct evb_partition *part);
+
+/* Has the bus left it in that partition? It has until Redis answers the return. `via` NULL: no. */
+static inline bool evb_interest_is_left(const struct evb_via *via, const struct evb_partition *part)
+{
+    return via && via->left & evb_partition_bit(part);
+}
+
+void evb_interest_leave(struct evb_via *via, struct evb_partition *part); /* for absence.c */
+/* Subscribes again if the bus has left it. Without memory, a later call tries again. */
+void evb_interest_return(struct evb_via *via, struct evb_partition *part);
 void evb_interest_retry(struct evbus *bus);         /* of those for which there was no memory */
 void evb_interest_again(struct evbus *bus);         /* asks once more for what Redis refused */
 void evb_interest_lost(struct evb_partition *part); /* its link is gone: all are open again */

@@ -11,6 +11,7 @@
 #include "base/pin.h"
 #include "base/rand.h"
 #include "base/wait.h"
+#include "bus/absence.h"
 #include "bus/acked.h"
 #include "bus/backpressure.h"
 #include "bus/close.h"
@@ -167,6 +168,7 @@ static void on_decided(const struct evb_topic *topic, void *user)
 {
     struct evb_partition *part = user;
     struct evbus *bus = part->bus;
+    evb_absence_end(part, topic);
     struct evb_via *via = evb_interest_decided(part, topic);
     bool refused = via && via->wire == EVB_WIRE_REFUSED;
     char refusal[EVB_RIGHT_TEXT];

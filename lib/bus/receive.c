@@ -352,12 +352,13 @@ static bool is_first_copy(struct evb_partition *part, const struct evb_reply *ch
     struct evbus *bus = part->bus;
     if (!pattern)
         return true;
-    if (evb_interest_find(bus, channel->text, channel->length, false))
+    const struct evb_via *exact = evb_interest_find(bus, channel->text, channel->length, false);
+    if (exact && !evb_interest_is_left(exact, part))
         return false;
     if (part->all)
         return true;
     EVB_MAP_EACH(&bus->patterns, other)
-        if (strcmp(other->key, pattern->text) < 0 &&
+        if (strcmp(other->key, pattern->text) < 0 && !evb_interest_is_left(other->value, part) &&
             evb_glob_matches(other->key, other->length, channel->text, channel->length))
             return false;
     return true;

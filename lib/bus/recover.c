@@ -326,16 +326,39 @@ static const char *lost_group_type(struct evb_text channel, void *user)
 }
 
 /* The default limits only keep the recovery from delaying live events. */
+static bool prefers_gap(const struct evb_partition *part)
+{
+    return evb_config_is_set(part->bus->config, EVB_CFG_RECOVERY_MAX_EVENTS) ||
+           evb_config_is_set(part->bus->config, EVB_CFG_RECOVERY_MAX_TIME);
+}
+
+static bool cannot_continue(const struct evb_partition *part, const evbus_sub *sub)
+{
+    return evb_receive_reads_for(part, sub) &&
+           (!sub->take || sub->full != EVB_FULL_LAG || sub->deliver == EVB_DELIVER_INLINE);
+}
+
+static bool can_hand_over(void *user)
+{
+    return !prefers_gap(user) && !any_sub(user, cannot_continue);
+}
+
 static bool hand_over(void *user)
 {
     struct evb_partition *part = user;
-    const evbus_config *config = part->bus->config;
-    bool prefers_gap = evb_config_is_set(config, EVB_CFG_RECOVERY_MAX_EVENTS) ||
-                       evb_config_is_set(config, EVB_CFG_RECOVERY_MAX_TIME);
     evb_seen_lost(&part->seen, EVB_SEEN_KEPT, evb_clock_mono_ms()); /* see on_gap() */
     EVB_FEATURES(recovery_ends, feature)
-        feature->recovery_ends(part, prefers_gap);
+        feature->recovery_ends(part, prefers_gap(part));
     return !any_sub(part, evb_receive_reads_for);
+}
+
+static void on_losing(void *user)
+{
+    const struct evb_partition *part = user;
+    evb_log(&part->bus->log, EVBUS_LOG_WARNING,
+            "the recovery after an outage is losing ground, and will end with a gap: a handler or "
+            "the link to Redis is too slow; remove recovery.max.events and recovery.max.time, and "
+            "avoid deliver=inline and full=drop-*");
 }
 
 static void on_other_history(void *user)
@@ -359,6 +382,8 @@ const struct evb_recovery_hooks evb_recover_hooks = {.entry = on_entry,
                                                      .room = room,
                                                      .lost_group_type = lost_group_type,
                                                      .hand_over = hand_over,
+                                                     .can_hand_over = can_hand_over,
+                                                     .losing = on_losing,
                                                      .other_history = on_other_history};
 
 /* A group with a pattern is fed from the history. */

@@ -84,6 +84,8 @@ static unsigned sample_sub(evbus_sub *sub)
     int64_t now_ms = evb_clock_mono_ms();
     bool has_gap = has_own_gap(sub, now_ms) || has_general_gap(sub, now_ms);
     unsigned states = (is_slow(sub) ? EVB_STATE_SLOW : 0) | (has_gap ? EVB_STATE_GAP : 0);
+    if (sub->entry->absence != EVB_ENTRY_PRESENT && sub->scope & EVB_FROM_REDIS)
+        states |= EVB_STATE_HISTORY_ONLY;
     bool needs_samples = atomic_load(&sub->failed) > 0 || atomic_load(&sub->dropped) > 0 ||
                          atomic_load(&sub->extra->acked) > 0;
     pthread_mutex_lock(&sub->lock);
@@ -218,7 +220,8 @@ unsigned evb_states_with_lag(unsigned states, int64_t backlog, int64_t lag_ms)
 
 const char *evb_state_name(unsigned state)
 {
-    static const char *const names[] = {"failing", "stalled", "slow", "loss", "gap", "lagging"};
+    static const char *const names[] = {"failing", "stalled",      "slow",   "loss",
+                                        "gap",     "history_only", "lagging"};
     return names[__builtin_ctz(state)];
 }
 

@@ -12,7 +12,8 @@ enum {
     EVB_STATE_SLOW = 4,
     EVB_STATE_LOSS = 8,
     EVB_STATE_GAP = 16,
-    EVB_STATE_LAGGING = 32 /* only in status reports, because only the loop can measure the lag */
+    EVB_STATE_HISTORY_ONLY = 32, /* see absence.h */
+    EVB_STATE_LAGGING = 64 /* only in status reports, because only the loop can measure the lag */
 };
 
 struct evb_drop;

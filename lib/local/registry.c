@@ -223,8 +223,9 @@ static struct evb_entry *entry_get(struct evb_registry *registry, const char *pa
 /* Does the loop have to look at the entry? Then a reference goes with its job. Lock held. */
 static bool needs_look(struct evb_entry *entry, int remote_before)
 {
-    bool joins_refusal = entry->remote > remote_before && entry->wire == EVB_WIRE_REFUSED;
-    if (((remote_before > 0) == (entry->remote > 0) && !joins_refusal) || entry->posted)
+    bool joins_silence = entry->remote > remote_before &&
+                         (entry->wire == EVB_WIRE_REFUSED || entry->absence != EVB_ENTRY_PRESENT);
+    if (((remote_before > 0) == (entry->remote > 0) && !joins_silence) || entry->posted)
         return false;
     entry->posted = true;
     evb_entry_ref(entry);
@@ -260,7 +261,9 @@ int evb_registry_add(struct evb_registry *registry, evbus_sub *sub, const char *
         entry->count++;
         registry->sub_count++;
         entry->remote += registry->wants_redis && (sub->scope & EVB_FROM_REDIS);
-        if (entry->remote && !remote_before)
+        if (entry->remote > remote_before && entry->absence != EVB_ENTRY_PRESENT)
+            entry->absence = EVB_ENTRY_JOINED;
+        if ((entry->remote && !remote_before) || entry->absence == EVB_ENTRY_JOINED)
             entry->wire = EVB_WIRE_PENDING;
         look = needs_look(entry, remote_before);
         atomic_fetch_add(&registry->version, 1);
@@ -382,9 +385,17 @@ evbus_sub **evb_registry_close(struct evb_registry *registry, size_t *count)
 void evb_entry_set_wire(struct evb_entry *entry, int wire, enum evb_right lacks)
 {
     pthread_mutex_lock(&entry->registry->lock);
-    entry->wire = (uint8_t)wire;
+    bool awaits_return = wire == EVB_WIRE_LIVE && entry->absence == EVB_ENTRY_JOINED;
+    entry->wire = awaits_return ? EVB_WIRE_PENDING : (uint8_t)wire;
     entry->lacks = (uint8_t)lacks;
     pthread_cond_broadcast(&entry->registry->changed);
+    pthread_mutex_unlock(&entry->registry->lock);
+}
+
+void evb_entry_set_absence(struct evb_entry *entry, enum evb_entry_absence absence)
+{
+    pthread_mutex_lock(&entry->registry->lock);
+    entry->absence = (uint8_t)absence;
     pthread_mutex_unlock(&entry->registry->lock);
 }
 

@@ -20,6 +20,12 @@ enum {
     EVB_WIRE_REFUSED
 };
 
+enum evb_entry_absence { /* see bus/absence.h */
+    EVB_ENTRY_PRESENT,
+    EVB_ENTRY_LEFT,  /* the bus has left the entry's channel */
+    EVB_ENTRY_JOINED /* a subscription has been added since, and awaits the return */
+};
+
 struct evb_registry;
 
 struct evb_entry {   /* one distinct pattern */
@@ -34,6 +40,7 @@ struct evb_entry {   /* one distinct pattern */
     struct evb_map_slot slot; /* value NULL: not found by its pattern any more */
     /* atomic */
     _Atomic int64_t gap_ms; /* monotonic: when a gap last concerned it; 0: never */
+    _Atomic uint8_t absence; /* enum evb_entry_absence; written under the lock */
     /* loop only */
     struct evb_job job;
     struct evb_node via_node; /* among the entries of `via` */
@@ -108,8 +115,9 @@ const struct evb_snapshot *evb_registry_snapshot_of(struct evb_registry *registr
 
 void evb_entry_ref(struct evb_entry *entry);
 void evb_entry_unref(struct evb_entry *entry);
-/* `lacks` matters only with EVB_WIRE_REFUSED. */
+/* `lacks` matters only with EVB_WIRE_REFUSED. With EVB_ENTRY_JOINED, a live entry stays pending. */
 void evb_entry_set_wire(struct evb_entry *entry, int wire, enum evb_right lacks);
+void evb_entry_set_absence(struct evb_entry *entry, enum evb_entry_absence absence);
 enum evb_right evb_entry_lacks(struct evb_entry *entry);
 /* Until the entry is live or refused, or the time is up: EVB_WIRE_*; EVBUS_ECLOSED: the registry
  * was closed before. */

@@ -13,6 +13,7 @@
 #include "features/claim/claim_event.h"
 #include "features/dropped/drop_gap.h"
 #include "features/replay/caught_up.h"
+#include "features/replay/replay_behind.h"
 #include "features/replay/replay_careful.h"
 #include "features/replay/replay_final.h"
 #include "features/replay/replay_lag.h"
@@ -29,12 +30,6 @@ enum { SHORTAGES_IN_FRONT = 3 };
 static struct evbus *bus_of(const struct evb_replay *replay)
 {
     return replay->sub->keeper;
-}
-
-static struct evb_replay *replay_in(const evbus_sub *sub, const struct evb_partition *part)
-{
-    struct evb_replay *all = evb_replay_of(sub);
-    return all && all->count > 1 ? &all[part->number] : all;
 }
 
 static bool awaits_start(const struct evb_replay *replay)
@@ -213,6 +208,8 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
         evb_receive_entry_for(replay->part, replay->sub, at, channel, envelope, &to.how, &event);
     if (event)
         evb_prefetch_weigh(&replay->reader.page, event->size);
+    if (event && replay->recovers && !replay->lags)
+        evb_replay_count_recovered(replay);
     if (event && evb_sub_wants(replay->sub, to.how))
         taken = evb_progress_offer(&replay->progress, event, EVB_PROGRESS_STORED, deliver, &to);
     else if (taken == EVB_TAKEN)
@@ -300,6 +297,8 @@ static void on_live(void *user)
     replay->proofs = evb_replay_recovery(replay)->proofs;
     replay->progress.barrier_ms = evb_replay_facts(replay)->server_ms;
     replay->polls = replay->polls || evb_replay_is_starved(replay);
+    if (!replay->polls) /* else the read after the return may be outrun again */
+        evb_behind_reset(replay);
     evb_replay_notice_gaps(replay);
     evb_position_store(&replay->unread, (struct evb_position){0, 0});
     evb_replay_end_lag(replay);
@@ -319,8 +318,8 @@ static void give_up(const char *why, void *user)
     if (!replay->starts_live)
         evb_replay_report_unread(replay, EVB_LOSS_REFUSED, why, 0);
     evb_reader_skip(&replay->reader);
-    replay->polls = false;
-    if (replay->progress.state == EVB_PROGRESS_JOINED)
+    replay->polls = evb_interest_is_left(replay->sub->entry->via, replay->part);
+    if (replay->progress.state == EVB_PROGRESS_JOINED && !replay->polls)
         evb_progress_follow_bus(&replay->progress);
 }
 
@@ -347,7 +346,7 @@ static const char *wants(struct evb_buf *patterns, void *user)
 }
 
 static const struct evb_reader_hooks reader_hooks = {on_entry, on_held, room, on_lost,
-                                                     on_live,  give_up, wants};
+                                                     on_live,  give_up, wants, evb_behind_on_page};
 
 static void stop_reading(struct evb_progress *progress)
 {
@@ -437,6 +436,7 @@ static void lack_history(struct evb_replay *replay)
     } else if (!replay->blind) {
         evb_progress_disconnect(&replay->progress);
         replay->blind = true;
+        replay->polls = false;
         evb_replay_set_replaying(replay, false);
         if (!replay->holder->history_optional || replay->progress.cursor.known)
             evb_replay_report_unread(replay, EVB_LOSS_REFUSED, why, 0);
@@ -476,6 +476,8 @@ static void advance(struct evb_replay *replay)
         lack_history(replay);
     } else if (progress->state == EVB_PROGRESS_PAUSED) {
         replay->blind = false;
+        evb_behind_reset(replay);
+        evb_position_store(&replay->read, (struct evb_position){0, 0}); /* a standby has no lag */
     } else if (replay->reader.running) {
         evb_reader_go(&replay->reader);
     } else if (replay->latest && !progress->cursor.known) {
@@ -518,6 +520,8 @@ static void look_at(struct evb_replay *replay)
         settle_doubt(replay);
     if (works && progress->state != EVB_PROGRESS_LIVE)
         advance(replay);
+    if (works)
+        evb_behind_check_return(replay);
 
     if (progress->checkpoints
             ? evb_sub_is_settled(replay->sub) && !evb_final_read_is_running(replay)
@@ -533,11 +537,8 @@ static void wake_all(struct evbus *bus)
         evb_replay_wake(evb_container(node, struct evb_replay, node));
 }
 
-static void look(struct evbus *bus)
+static void look_at_awake(struct evbus *bus)
 {
-    if (evb_bus_is_draining(bus))
-        wake_all(bus);
-
     struct evb_node due;
     evb_list_init(&due);
     evb_list_prepend(&due, &evb_replay_lists(bus)->awake);
@@ -548,12 +549,32 @@ static void look(struct evbus *bus)
     }
 }
 
+/* After a return to a channel, its readers share their last page. One that went live alone would
+ * take the link from the others. */
+static void look(struct evbus *bus)
+{
+    bool holds_reads = evb_replay_lists(bus)->has_returned;
+    evb_replay_lists(bus)->has_returned = false;
+    if (evb_bus_is_draining(bus))
+        wake_all(bus);
+
+    if (holds_reads)
+        EVB_PARTITIONS(bus, part)
+            evb_read_queue_hold(evb_redis_reads(&part->redis));
+    look_at_awake(bus);
+    if (holds_reads)
+        EVB_PARTITIONS(bus, part)
+            evb_read_queue_release(evb_redis_reads(&part->redis));
+}
+
 static void on_decided(struct evb_entry *entry)
 {
     pthread_mutex_lock(&entry->registry->lock);
     EVB_LIST_EACH(&entry->subs, node)
-        EVB_REPLAY_EACH(evb_container(node, evbus_sub, node), replay)
+        EVB_REPLAY_EACH(evb_container(node, evbus_sub, node), replay) {
+            evb_replay_lists(bus_of(replay))->has_returned |= replay->polls;
             evb_replay_wake(replay);
+        }
     pthread_mutex_unlock(&entry->registry->lock);
 }
 
@@ -616,12 +637,14 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
 {
     const struct evbus *bus = sub->keeper;
     struct evb_replay *replay =
-        replay_in(sub, evb_partition_of(bus->partition, event->type.ptr, event->type.length));
+        evb_replay_in(sub, evb_partition_of(bus->partition, event->type.ptr, event->type.length));
     struct evb_progress *progress = &replay->progress;
     if (how & EVB_FROM_SELF && sub->extra->unread && evb_sub_wants(sub, how))
         evb_progress_await_own(progress, event);
-    if (replay->polls) /* came by another channel; earlier events may be unread */
+    if (replay->polls) { /* earlier events may be unread */
+        replay->reader.laps.live_events++;
         return false;
+    }
     if (evb_bus_is_draining(bus) && is_left_to_next_process(sub, event))
         return false;
     if (evb_replay_notice_gaps(replay) && progress->state == EVB_PROGRESS_JOINED) {

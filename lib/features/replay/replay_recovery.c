@@ -1,9 +1,9 @@
 /* replay_recovery.c - see replay_recovery.h. */
 #include "features/replay/replay_recovery.h"
+#include "base/clock.h"
 #include "base/plural.h"
 #include "bus/receive.h"
 #include "bus/recover.h"
-#include "features/replay/replay_state.h"
 #include <stdio.h>
 
 enum { ANNOUNCED_MOST = 8 }; /* evbus.slow events for one recovery */
@@ -49,44 +49,50 @@ static void continue_recovery(struct evb_replay *replay)
     take_position(replay);
     evb_progress_expect_duplicates(&replay->progress); /* the bus may be rereading a rollback */
     replay->reader.unstored_ms = evb_replay_recovery(replay)->reader.unstored_ms; /* reported */
+    evb_laps_inherit(&replay->reader.laps, &evb_replay_recovery(replay)->reader.laps);
+    if (!replay->progress.checkpoints) {
+        replay->recovers = evb_replay_lists(replay->part->bus)->has_handed_over = true;
+        replay->recovered = 0;
+    }
     if (!replay->holder)
         evb_replay_share_reads(replay);
     evb_replay_read_on(replay);
 }
 
-/* `announced` counts the events evbus.slow. */
-static void report_slow(struct evb_replay *replay, int *announced)
+/* Idle subscriptions continue the recovery too, but they are not slow. */
+void evb_replay_count_recovered(struct evb_replay *replay)
 {
-    enum evb_slow_cause cause =
-        *announced < ANNOUNCED_MOST ? EVB_SLOW_OUTAGE : EVB_SLOW_OUTAGE_QUIET;
-    replay->recovers = evb_replay_lists(replay->part->bus)->has_handed_over = true;
-    if (evb_replay_begin_lag(replay))
-        *announced += evb_sub_catch_up(replay->sub, cause);
+    struct evbus *bus = replay->part->bus;
+    struct evb_replay_lists *lists = evb_replay_lists(bus);
+    bool is_slow = ++replay->recovered >= EVB_READER_PAGE_LEAST ||
+                   evb_clock_mono_ms() - lists->handed_over_ms >= EVB_LAP_MS;
+    if (!is_slow || !evb_replay_begin_lag(replay))
+        return;
+
+    bool is_quiet = lists->announced >= ANNOUNCED_MOST;
+    if (!evb_sub_catch_up(replay->sub, is_quiet ? EVB_SLOW_OUTAGE_QUIET : EVB_SLOW_OUTAGE) ||
+        is_quiet)
+        return;
+    lists->announced++;
+    evb_log(&bus->log, EVB_LOG_ROUTINE,
+            "the subscription to %s is slow: it is still catching up after an outage; full=lag "
+            "reads the rest from the history, and newer events wait",
+            replay->sub->entry->pattern);
 }
 
 void evb_replay_continue_recovery(struct evb_partition *part, bool prefers_gap)
 {
-    char first[EVB_TEXT_MAX + 1];
-    int count = 0, announced = 0;
+    struct evb_replay_lists *lists = evb_replay_lists(part->bus);
+    lists->announced = 0;
+    lists->handed_over_ms = evb_clock_mono_ms();
+
+    evb_read_queue_hold(evb_redis_reads(&part->redis));
     struct evb_walk walk = evb_registry_walk(&part->bus->registry);
     while (evb_walk_next(&walk))
-        EVB_REPLAY_EACH(walk.sub, replay) {
-            if (replay->part != part || !continues(replay, prefers_gap))
-                continue;
-            if (!replay->progress.checkpoints) {
-                if (count++ == 0)
-                    snprintf(first, sizeof first, "%s", walk.sub->entry->pattern);
-                report_slow(replay, &announced);
-            }
-            continue_recovery(replay);
-        }
-
-    if (count > 0)
-        evb_log(&part->bus->log, EVB_LOG_ROUTINE,
-                "%d %s slow (%s%s): the recovery has reached a default limit of recovery.*; "
-                "full=lag reads the rest from the history, and newer events wait",
-                count, evb_plural(count, "subscription is", "subscriptions are"), first,
-                count > 1 ? ", ..." : "");
+        EVB_REPLAY_EACH(walk.sub, replay)
+            if (replay->part == part && continues(replay, prefers_gap))
+                continue_recovery(replay);
+    evb_read_queue_release(evb_redis_reads(&part->redis));
 }
 
 /* The earliest time of an event that the subscription misses by closing; 0: none. A resumable one

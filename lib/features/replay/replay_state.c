@@ -13,7 +13,8 @@ bool evb_replay_is_over(const struct evb_replay *replay)
 
 bool evb_replay_is_starved(const struct evb_replay *replay)
 {
-    return evb_interest_is_starved(replay->sub->entry->via, replay->part);
+    const struct evb_via *via = replay->sub->entry->via;
+    return evb_interest_is_starved(via, replay->part) || evb_interest_is_left(via, replay->part);
 }
 
 void evb_replay_set_replaying(struct evb_replay *replay, bool on)

@@ -37,12 +37,14 @@ struct evb_replay {
     const struct evb_replay_holder *holder; /* fixed after init; NULL: no checkpoint */
     bool planned;                           /* fixed after init; starts in the history, not live */
     bool lags;                              /* the lag was reported with evb_sub_lag() */
-    bool recovers;                          /* that lag continues the bus's recovery */
+    bool recovers;                          /* it continues the bus's recovery, */
+    int recovered;                          /* and has read this many events before it lags */
+    bool has_warned;                        /* that it loses ground; see replay_behind.h */
     bool awaits_time;     /* from=AGE: waits for the barrier that gives the server's time */
     bool starts_live;     /* resumable from now without a readable history; not a gap */
     bool may_expire;      /* expired=quiet, until the subscription has first caught up */
     bool discarded;       /* first replay only: the closing bus has discarded an event */
-    bool polls;           /* the channel is refused at maxmemory, so the history is polled */
+    bool polls;           /* see evb_replay_is_starved(); live events are ignored */
     bool blind;           /* no history to resume from: live events are delivered untracked */
     bool has_sought;      /* it has begun to read the history at least once */
     bool has_read_all;    /* without a checkpoint: it has reached the end of the history once */
@@ -84,6 +86,13 @@ static inline int evb_replay_count(const struct evb_replay *all)
     return all ? all->count : 0;
 }
 
+static inline struct evb_replay *evb_replay_in(const evbus_sub *sub,
+                                               const struct evb_partition *part)
+{
+    struct evb_replay *all = evb_replay_of(sub);
+    return all && all->count > 1 ? &all[part->number] : all;
+}
+
 #define EVB_REPLAY_EACH(sub, replay)                                                               \
     for (struct evb_replay *replay = evb_replay_of(sub),                                           \
                            *replay##_end = replay ? replay + evb_replay_count(replay) : NULL;      \
@@ -94,7 +103,11 @@ struct evb_replay_lists {
     /* Those that the next progress hook visits. The others are woken by what they wait for: their
      * channel, a reply, a connection or a heartbeat. */
     struct evb_node awake;
-    bool has_handed_over; /* a replay may have `recovers` set */
+    bool has_handed_over;   /* a replay may have `recovers` set */
+    bool has_returned;      /* to a channel, since the last progress hook */
+    int announced;          /* evbus.slow events since the last recovery was handed over */
+    int64_t handed_over_ms; /* monotonic */
+    int64_t warned_ms;      /* monotonic: when lost ground was last logged */
 };
 
 static inline struct evb_replay_lists *evb_replay_lists(const struct evbus *bus)
@@ -119,7 +132,7 @@ static inline const struct evb_stream_facts *evb_replay_facts(const struct evb_r
 
 /* The subscription has ended, or the bus is closing. */
 bool evb_replay_is_over(const struct evb_replay *replay);
-/* Redis refuses the subscription's channel because maxmemory is reached. */
+/* Redis refuses the subscription's channel because maxmemory is reached, or the bus has left it. */
 bool evb_replay_is_starved(const struct evb_replay *replay);
 /* While the replaying flag is set, the bus's recovery does not read for the subscription. */
 void evb_replay_set_replaying(struct evb_replay *replay, bool on);

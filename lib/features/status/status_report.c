@@ -379,4 +379,5 @@ const struct evb_labelled evb_status_labelled[] = {
     {"subscription_state", "", read_state, EVB_STATE_SLOW},
     {"subscription_state", "", read_state, EVB_STATE_LOSS},
     {"subscription_state", "", read_state, EVB_STATE_GAP},
+    {"subscription_state", "", read_state, EVB_STATE_HISTORY_ONLY},
     {NULL, NULL, NULL, 0}};

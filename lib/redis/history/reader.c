@@ -205,7 +205,10 @@ static void ask(struct evb_reader *reader, enum evb_reader_request request)
 {
     if (!reader->asked)
         forget_pipeline(reader);
-    int64_t room = reader->running && !reader->asked ? reader->hooks->room(reader->user) : 0;
+    if (!reader->running || reader->asked)
+        return;
+    int64_t room = reader->hooks->room(reader->user);
+    evb_laps_note_room(&reader->laps, room > 0, evb_clock_mono_ms());
     if (room <= 0)
         return;
     drop_held(reader);
@@ -295,6 +298,7 @@ void evb_reader_stop(struct evb_reader *reader)
 
 void evb_reader_hold(struct evb_reader *reader, evbus_event *event)
 {
+    reader->laps.live_events++;
     if (!reader->asked || reader->overflow)
         return; /* the next page has it */
     evbus_event **held =
@@ -688,6 +692,7 @@ static bool hand_out(struct evb_reader *reader, const struct evb_reply *page)
             return false;
         }
         evb_prefetch_finish(&reader->page, 1);
+        reader->laps.read_events += page->item[i + 1]->length > 0;
         reader->at = at;
         reader->exact = reader->inside = true;
         reader->link = reader->asks->link->epoch;
@@ -716,6 +721,22 @@ static bool check_end(struct evb_reader *reader, const struct evb_reply *page)
     return true;
 }
 
+/* Laps are timed by pages, because heartbeats wait behind the live events. False: a hook stopped
+ * the reader. */
+static bool advance_laps(struct evb_reader *reader, const struct evb_reply *page)
+{
+    const struct evb_reply *end = page->item[EVB_PAGE_LAST];
+    struct evb_position last;
+    unsigned run = reader->run;
+    if (!reader->hooks->paged || !evb_position_read(end->text, end->length, &last))
+        return true;
+
+    struct evb_lap_mark mark = {evb_clock_mono_ms(), reader->asks->link->loop->busy_ms,
+                                reader->at.n, last.n};
+    reader->hooks->paged(evb_laps_advance(&reader->laps, &mark), reader->user);
+    return reader->run == run;
+}
+
 static void take_page(struct evb_reader *reader, const struct evb_reply *page)
 {
     bool seeks = reader->stage == EVB_READER_SEEKS;
@@ -738,7 +759,7 @@ static void take_page(struct evb_reader *reader, const struct evb_reply *page)
     if (last && !reader->overflow) {
         forget_pipeline(reader);
         join(reader);
-    } else {
+    } else if (advance_laps(reader, page)) {
         read_on(reader, page, reader->at.n - before);
     }
 }

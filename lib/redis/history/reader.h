@@ -13,6 +13,7 @@
 #include "base/prefetch.h"
 #include "base/timer.h"
 #include "redis/history/cursor.h"
+#include "redis/history/laps.h"
 #include "redis/history/read_queue.h"
 
 enum { EVB_READER_PAGE_LEAST = 256 }; /* entries */
@@ -53,6 +54,8 @@ struct evb_reader_hooks { /* each may stop the reader, or start it elsewhere */
     /* Redis refuses to be read: to be skipped or stopped. */
     void (*failed)(const char *error, void *user);
     evb_wants_fn wants; /* NULL: all entries */
+    /* A page is delivered, more follow, and `laps` is up to date. May be NULL. */
+    void (*paged)(bool has_lap_ended, void *user);
 };
 
 enum evb_reader_stage {
@@ -82,6 +85,7 @@ struct evb_reader {
     int64_t budget;           /* bytes that may be in flight; 0: not chosen yet */
     struct evb_sent sent;     /* of the last request outside the pipeline */
     struct evb_pipeline pipeline;
+    struct evb_laps laps; /* outlast a connection; the owner resets them */
     struct evb_timer spacer; /* for the next pipelined request; initialized on demand */
     enum evb_reader_stage stage;
     struct evb_step steps[EVB_STEPS]; /* to begin at, the newest first */

@@ -119,7 +119,8 @@ static void on_lost(const struct evb_lost *lost, void *user)
 static void on_live(void *user)
 {
     struct evb_recovery *recovery = user;
-    recovery->had_backlog = recovery->only_verifies = false;
+    recovery->had_backlog = recovery->only_verifies = recovery->has_warned = false;
+    recovery->reader.laps = (struct evb_laps){0};
     recovery->hooks->live(recovery->user);
 }
 
@@ -147,8 +148,32 @@ static const char *wants(struct evb_buf *patterns, void *user)
     return recovery->hooks->wants ? recovery->hooks->wants(patterns, recovery->user) : NULL;
 }
 
+static bool is_outrun(const struct evb_recovery *recovery)
+{
+    return evb_laps_is_outrun(&recovery->reader.laps, evb_clock_mono_ms());
+}
+
+/* Only subscriptions that read by themselves can leave their channel, so an outrun recovery does
+ * not wait for its limit. */
+static void on_paged(bool has_lap_ended, void *user)
+{
+    struct evb_recovery *recovery = user;
+    const struct evb_recovery_hooks *hooks = recovery->hooks;
+    if (!has_lap_ended)
+        return;
+
+    if (is_outrun(recovery) && hooks->can_hand_over && hooks->can_hand_over(recovery->user) &&
+        hooks->hand_over(recovery->user)) {
+        skip_rest(recovery);
+    } else if (evb_laps_is_losing(&recovery->reader.laps) && hooks->losing &&
+               !recovery->has_warned) {
+        recovery->has_warned = true;
+        hooks->losing(recovery->user);
+    }
+}
+
 static const struct evb_reader_hooks reader_hooks = {on_entry, on_held,   page_room, on_lost,
-                                                     on_live,  on_failed, wants};
+                                                     on_live,  on_failed, wants, on_paged};
 
 void evb_recovery_init(struct evb_recovery *recovery, struct evb_stream *stream,
                        struct evb_asks *asks, const struct evb_recovery_settings *settings,
@@ -217,7 +242,7 @@ static bool missed_nothing(const struct evb_recovery *recovery)
 static void start(struct evb_recovery *recovery)
 {
     recovery->entries = 0;
-    recovery->started_ms = evb_clock_mono_ms();
+    recovery->started_ms = evb_clock_mono_ms() - (is_outrun(recovery) ? recovery->spent_ms : 0);
     recovery->reader.owed_ms = recovery->cursor.at.ms;
     evb_reader_start(&recovery->reader);
 }
@@ -281,6 +306,8 @@ bool evb_recovery_again(struct evb_recovery *recovery, bool itself)
 
 void evb_recovery_lost(struct evb_recovery *recovery)
 {
+    if (recovery->reader.running)
+        recovery->spent_ms = evb_clock_mono_ms() - recovery->started_ms;
     evb_reader_stop(&recovery->reader);
     evb_other_history_disconnect(&recovery->other);
     recovery->waiting = recovery->waiting || recovery->cursor.known;

@@ -36,6 +36,10 @@ struct evb_recovery_hooks {
     /* A limit is reached, and the entries after the cursor will be skipped. True: no subscription
      * depends on them any more, so that is no gap. May be NULL. */
     bool (*hand_over)(void *user);
+    /* Would hand_over() return true? May be NULL. */
+    bool (*can_hand_over)(void *user);
+    /* Once in a recovery: see evb_laps_is_losing(). May be NULL. */
+    void (*losing)(void *user);
     /* Once: live events are stored in another history. May be NULL. */
     void (*other_history)(void *user);
 };
@@ -59,6 +63,7 @@ struct evb_recovery {
     /* A subscription was behind the bus when the connection broke. It may lack events that only the
      * bus has seen, so a rollback is reported even if there is nothing to recover. */
     bool had_backlog;
+    bool has_warned;           /* the hook `losing` was called in this recovery */
     bool only_verifies;        /* the reader runs for that alone */
     struct evb_position noted; /* of the newest that arrived then */
     struct evb_reader reader;
@@ -66,6 +71,9 @@ struct evb_recovery {
     struct evb_other_history other;
     int64_t started_ms; /* monotonic */
     int64_t entries;    /* read since */
+    /* Reading time before the last disconnection. It counts towards the limit of an outrun
+     * recovery, because the full link may break each connection sooner than that. */
+    int64_t spent_ms;
     unsigned proofs;    /* fences that came back while all was heard live */
     unsigned gaps;      /* counts up whenever it finds a loss or skips entries */
 };

@@ -324,6 +324,20 @@ tests:
           - {labels: '{alertname="EvbusOrphanedEvents",instance="stuck"}', value: 1}
           - {labels: '{alertname="EvbusWithoutRedis",instance="outage"}', value: 1}
 
+  - name: subscriptions lose ground, gain, or wait in an outage
+    interval: 1m
+    input_series:
+      - {series: 'evbus_history_lag_seconds{instance="losing",bus="shop",pattern="t"}', values: 200+20x15}
+      - {series: 'evbus_history_lag_seconds{instance="gaining",bus="shop",pattern="t"}', values: 900-20x15}
+      - {series: 'evbus_history_lag_seconds{instance="outage",bus="shop",pattern="t"}', values: 200+60x15}
+      - {series: 'evbus_mode{instance="outage",bus="shop",mode="degraded"}', values: 1x15}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="EvbusSubscriptionBehind",instance="losing"}', value: 1}
+          - {labels: '{alertname="EvbusWithoutRedis",instance="outage"}', value: 1}
+
   - name: two events in a hundred take longer than 100 ms
     interval: 15s
     input_series:

@@ -22,6 +22,7 @@ export const STATES = {
     slow: ['bad', 'Slow'],
     failing: ['bad', 'Failing'],
     gap: ['warn', 'Gaps'],
+    history_only: ['warn', 'History only'],
     lagging: ['warn', 'Lagging'],
 };
 /** @type {(state: string) => (serviceOrSubscription: any) => boolean} */

@@ -96,7 +96,7 @@ static const char *reader_wants(struct evb_buf *patterns, void *user)
 }
 
 static const struct evb_reader_hooks reader_hooks = {
-    reader_entry, reader_held, reader_room, reader_lost, reader_live, reader_failed, reader_wants};
+    reader_entry, reader_held, reader_room, reader_lost, reader_live, reader_failed, reader_wants, NULL};
 
 static void begin(void)
 {

@@ -1,0 +1,82 @@
+/* laps.c - see laps.h. */
+#include "redis/history/laps.h"
+
+enum { LIVE_EVENTS_MIN = 8 };             /* in a lap; fewer are no load worth avoiding */
+enum { LOSSES_MAX = 8, RETRY_LAPS = 40 }; /* two minutes, and ten */
+
+void evb_laps_note_room(struct evb_laps *laps, bool has_room, int64_t now_ms)
+{
+    if (laps->waiting_since_ms)
+        laps->waited_ms += has_room ? now_ms - laps->waiting_since_ms : 0;
+    if (has_room || !laps->waiting_since_ms)
+        laps->waiting_since_ms = has_room ? 0 : now_ms;
+}
+
+static void begin_lap(struct evb_laps *laps, const struct evb_lap_mark *mark)
+{
+    laps->start = *mark;
+    laps->live_events = laps->read_events = laps->waited_ms = 0;
+}
+
+/* Otherwise the handler limits the pace, and a faster link would not help. */
+static bool was_idle(const struct evb_laps *laps, const struct evb_lap_mark *end)
+{
+    int64_t busy_ms = end->busy_ms - laps->start.busy_ms + laps->waited_ms;
+    return 2 * busy_ms < end->now_ms - laps->start.now_ms;
+}
+
+/* An outrun reader may have the link to itself. Beside live events, it would have half of it. */
+static bool lacks_bandwidth(const struct evb_laps *laps, uint64_t read, uint64_t added)
+{
+    uint64_t needed = added + added / 8;
+    if (laps->verdict == EVB_LAP_OUTRUN)
+        return read / 2 < needed;
+    return read < needed && laps->live_events >= LIVE_EVENTS_MIN &&
+           4 * laps->live_events > laps->read_events;
+}
+
+static void judge(struct evb_laps *laps, const struct evb_lap_mark *end)
+{
+    uint64_t read = end->at - laps->start.at, added = end->last - laps->start.last;
+    laps->losses = read < added ? laps->losses + 1 : 0;
+
+    bool is_worth_trying = laps->losses % RETRY_LAPS <= LOSSES_MAX;
+    bool is_outrun = is_worth_trying && was_idle(laps, end) && lacks_bandwidth(laps, read, added);
+    laps->verdict = is_outrun ? EVB_LAP_OUTRUN : EVB_LAP_NORMAL;
+}
+
+bool evb_laps_advance(struct evb_laps *laps, const struct evb_lap_mark *mark)
+{
+    if (laps->verdict == EVB_LAP_SUSPECT && laps->live_events >= LIVE_EVENTS_MIN)
+        laps->verdict = EVB_LAP_OUTRUN;
+
+    bool has_gone_back = mark->at < laps->start.at || mark->last < laps->start.last;
+    if (!laps->start.now_ms || has_gone_back) { /* as after a rollback or a flush */
+        begin_lap(laps, mark);
+        return false;
+    }
+    if (mark->now_ms - laps->start.now_ms < EVB_LAP_MS)
+        return false;
+
+    judge(laps, mark);
+    begin_lap(laps, mark);
+    return true;
+}
+
+void evb_laps_inherit(struct evb_laps *laps, const struct evb_laps *from)
+{
+    *laps = (struct evb_laps){.verdict = from->verdict == EVB_LAP_OUTRUN ? EVB_LAP_SUSPECT
+                                                                         : EVB_LAP_NORMAL};
+}
+
+/* A reader without room gets no pages, so its lap does not end. */
+bool evb_laps_is_outrun(const struct evb_laps *laps, int64_t now_ms)
+{
+    bool is_blocked = laps->waiting_since_ms && now_ms - laps->waiting_since_ms >= EVB_LAP_MS;
+    return laps->verdict == EVB_LAP_OUTRUN && !is_blocked;
+}
+
+bool evb_laps_is_losing(const struct evb_laps *laps)
+{
+    return laps->losses > LOSSES_MAX;
+}

@@ -1,0 +1,427 @@
+/* test_replay_behind.c - the bus leaves a channel whose readers are outrun, and returns to it. The
+ * bus runs on the test's loop. The tests keep its pages small, and backdate its laps. */
+#include "bus/interest.h"
+#include "features/replay/replay_state.h"
+#include "fixtures/bus.h"
+#include "harness/bus.h"
+#include "harness/cluster.h"
+#include "harness/must.h"
+#include "harness/recorder.h"
+#include "harness/soon.h"
+#include "harness/until.h"
+#include <limits.h>
+
+enum { STORED = 2000, BURST = 300, PAGE_BYTES = 2000, SUBS_MOST = 4 };
+
+#define RUN_UNTIL(condition)                                                                       \
+    for (struct wait soon = wait_for(SOON); step(), !(condition);)                                 \
+    ck_assert_msg(wait_more(&soon), "never true: %s", #condition)
+
+static struct server *real;
+static evbus *publisher;
+static int sent, subscriber_count;
+static int publish_after; /* the handler of this event publishes another; 0: none */
+static bool is_throttled;
+static struct subscriber {
+    evbus_sub *sub;
+    struct recorder got;
+} subscribers[SUBS_MOST];
+
+static struct evb_partition *busy_partition(void)
+{
+    return evb_partition_of(bus->partition, "t.a", 3);
+}
+
+static struct evb_reader *reader_of(const struct subscriber *subscriber)
+{
+    return &evb_replay_in(subscriber->sub, busy_partition())->reader;
+}
+
+static void throttle(struct evb_reader *reader)
+{
+    reader->budget = PAGE_BYTES;
+    reader->pipeline.rest = INT_MAX;
+}
+
+static void throttle_all(void)
+{
+    if (!is_throttled)
+        return;
+    throttle(&busy_partition()->redis.recovery.reader);
+    evb_redis_reads(&busy_partition()->redis)->budget = PAGE_BYTES;
+    for (int i = 0; i < subscriber_count; i++)
+        if (subscribers[i].sub && evb_replay_of(subscribers[i].sub))
+            throttle(reader_of(&subscribers[i]));
+}
+
+static void step(void)
+{
+    throttle_all();
+    event_base_loop(base, EVLOOP_NONBLOCK);
+}
+
+static void publish(int count)
+{
+    while (count--)
+        must(publish_numbered(publisher, "t.a", 0, ++sent) > 0);
+    must(evbus_flush(publisher, suite_patience(SOON)) == 0);
+}
+
+static int record(evbus_sub *sub, evbus_event *event, void *got)
+{
+    throttle_all();
+    if (publish_after && event_number(event) == publish_after) {
+        must(publish_numbered(publisher, "t.a", 0, ++sent) > 0);
+        EXPECT_SOON(evbus_stat(publisher, "published_redis") == sent);
+    }
+    return event_number(event) < 0 ? 0 : recorder_handle(sub, event, got);
+}
+
+static void start(void)
+{
+    base = event_base_new();
+    real = server_start(NULL);
+    publisher = server_bus(real, NULL);
+    is_throttled = true;
+    log_watch(NULL);
+}
+
+static void end(void)
+{
+    is_throttled = false;
+    for (int i = 0; i < subscriber_count; i++)
+        evbus_unsubscribe(subscribers[i].sub);
+    evbus_free(bus);
+    turn();
+    for (int i = 0; i < subscriber_count; i++)
+        recorder_fini(&subscribers[i].got);
+    bus_end(publisher);
+    server_free(real);
+    event_base_free(base);
+}
+
+static void open_at(const char *url, const char *key, const char *value)
+{
+    bus = open_on(0, "redis.url", url, "reconnect.backoff", "1ms", "redis.connect.timeout", "30s",
+                  "redis.ping.timeout", "30s", "lease.ttl", "60s", "close.timeout", "30s",
+                  "cluster.patterns", "yes", key, value, NULL);
+    must(bus != NULL);
+    await_mode(EVBUS_MODE_HYBRID);
+}
+
+static struct subscriber *add(const char *pattern, const char *options)
+{
+    struct subscriber *added = &subscribers[subscriber_count++];
+    recorder_init(&added->got);
+    added->sub = evbus_subscribe(bus, pattern, options, record, &added->got);
+    must(added->sub != NULL);
+    return added;
+}
+
+static void await_confirmation(const struct subscriber *subscriber)
+{
+    RUN_UNTIL(evbus_sub_wait(subscriber->sub, 0) == 0);
+}
+
+static struct subscriber *start_behind(const char *options)
+{
+    publish(STORED);
+    open_at(real->url, NULL, NULL);
+    return add("t.*", options);
+}
+
+static void end_lap(struct evb_reader *reader)
+{
+    int64_t backdated_ms = reader->laps.start.now_ms -= EVB_LAP_MS;
+    RUN_UNTIL(reader->laps.start.now_ms != backdated_ms);
+}
+
+/* One lap in which more is published than read. */
+static void outrun(struct evb_reader *reader)
+{
+    RUN_UNTIL(reader->laps.start.now_ms != 0);
+    end_lap(reader);
+    publish(BURST);
+    RUN_UNTIL(reader->laps.live_events >= BURST);
+    end_lap(reader);
+}
+
+static bool is_left(const struct subscriber *subscriber)
+{
+    return evb_interest_is_left(subscriber->sub->entry->via, busy_partition());
+}
+
+static struct subscriber *start_absent(const char *options)
+{
+    struct subscriber *behind = start_behind(options);
+    outrun(reader_of(behind));
+    ck_assert(is_left(behind));
+    return behind;
+}
+
+static bool shows_history_only(void)
+{
+    char *json = evbus_health_json(bus);
+    must(json != NULL);
+    bool shows = strstr(json, "\"history_only\"") != NULL;
+    free(json);
+    return shows;
+}
+
+/* A last event shows that the subscription is live again. */
+static void expect_all(struct subscriber *subscriber)
+{
+    is_throttled = false;
+    RUN_UNTIL(recorder_has(&subscriber->got, 0, sent) && !is_left(subscriber));
+    publish(1);
+    RUN_UNTIL(recorder_has(&subscriber->got, 0, sent));
+    recorder_expect_perfect(&subscriber->got, "the subscription", 1, &sent);
+}
+
+static const char *const readers[] = {"from=all", "from=all deliver=workers", "from=all durable=d",
+                                      "from=all leader=l"};
+
+START_TEST(outrun_subscription_leaves_its_channel_and_skips_nothing)
+{
+    struct subscriber *behind = start_absent(readers[_i]);
+    RUN_UNTIL(server_command(real, "PUBSUB NUMPAT") == 0);
+    ck_assert(shows_history_only());
+    ck_assert_int_eq(evbus_sub_wait(behind->sub, 0), 0);
+    ck_assert_int_eq(log_count("the subscription to t.* is behind", "only the history"), 1);
+
+    publish(BURST);
+    expect_all(behind);
+    ck_assert_int_eq(server_command(real, "PUBSUB NUMPAT"), 1);
+    ck_assert(!shows_history_only());
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+}
+END_TEST
+
+START_TEST(event_between_the_last_page_and_the_return_is_read)
+{
+    struct subscriber *behind = start_absent("from=all");
+    publish_after = sent;
+    RUN_UNTIL(sent > publish_after);
+    expect_all(behind);
+}
+END_TEST
+
+START_TEST(live_subscription_keeps_the_channel)
+{
+    struct subscriber *behind = start_behind("from=all");
+    await_confirmation(add(_i ? "t.*" : "t.>", _i == 2 ? "scope=local" : ""));
+    outrun(reader_of(behind));
+    ck_assert_int_eq(is_left(behind), _i == 2);
+    expect_all(behind);
+}
+END_TEST
+
+static const char *const newcomers[][2] = {{"t.*", ""}, {"t.*", "deliver=inline"}, {"t.>", ""}};
+
+/* The first burst is on its way when the bus leaves. */
+START_TEST(new_subscription_waits_for_the_return_and_gets_nothing_older)
+{
+    struct subscriber *behind = start_behind("from=all");
+    RUN_UNTIL(reader_of(behind)->laps.start.now_ms != 0);
+    publish(10 * BURST);
+    reader_of(behind)->laps.verdict = EVB_LAP_OUTRUN;
+    reader_of(behind)->hooks->paged(false, reader_of(behind)->user);
+    ck_assert(is_left(behind));
+
+    struct subscriber *late = add(newcomers[_i][0], newcomers[_i][1]);
+    ck_assert_int_eq(evbus_sub_wait(late->sub, 0), EVBUS_ETIMEDOUT);
+    await_confirmation(late);
+    ck_assert(reader_of(behind)->running);
+    publish(1);
+    RUN_UNTIL(recorder_has(&late->got, 0, sent));
+    ck_assert_int_eq(recorder_received(&late->got), 1);
+    expect_all(behind);
+}
+END_TEST
+
+START_TEST(bus_returns_when_the_load_falls)
+{
+    struct subscriber *behind = start_absent("from=all");
+    end_lap(reader_of(behind));
+    RUN_UNTIL(!is_left(behind));
+    ck_assert(reader_of(behind)->running);
+    expect_all(behind);
+}
+END_TEST
+
+START_TEST(verdict_outlasts_a_connection)
+{
+    struct subscriber *behind = start_absent("from=all");
+    ck_assert_int_gt(server_command(real, "CLIENT KILL TYPE pubsub"), 0);
+    publish(BURST);
+    RUN_UNTIL(evbus_stat(bus, "connects") == 2);
+    RUN_UNTIL(is_left(behind));
+    expect_all(behind);
+    ck_assert_int_eq(log_count("only the history"), 1);
+}
+END_TEST
+
+static void publish_unstored(void)
+{
+    evbus_event *event = evbus_event_new("t.unstored");
+    must(evbus_publish_event(publisher, event, EVBUS_NO_HISTORY) > 0);
+    evbus_event_unref(event);
+    must(evbus_flush(publisher, suite_patience(SOON)) == 0);
+}
+
+START_TEST(unstored_events_are_a_gap)
+{
+    publish(STORED);
+    open_at(real->url, _i ? "history.exclude" : NULL, "t.unstored");
+    struct subscriber *behind = add("t.*", "from=all");
+    await_confirmation(behind);
+    if (!_i)
+        publish_unstored();
+    outrun(reader_of(behind));
+
+    expect_all(behind);
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 1);
+    ck_assert_int_eq(log_count("events of t.*", "read only the history while it caught up"), 1);
+}
+END_TEST
+
+START_TEST(refused_history_ends_the_absence_with_a_gap)
+{
+    struct subscriber *behind = start_absent("from=all");
+    reader_of(behind)->hooks->failed("ERR refused", reader_of(behind)->user);
+    RUN_UNTIL(!is_left(behind));
+    ck_assert_int_gt(evbus_stat(bus, "gaps"), 0);
+    publish(1);
+    RUN_UNTIL(recorder_has(&behind->got, 0, sent));
+    ck_assert_int_eq(behind->got.doubled, 0);
+}
+END_TEST
+
+START_TEST(lost_ground_is_logged_once)
+{
+    struct subscriber *behind = start_behind("from=all");
+    struct evb_reader *reader = reader_of(behind);
+    await_confirmation(add("t.*", ""));
+    RUN_UNTIL(reader->laps.start.now_ms != 0);
+    end_lap(reader);
+
+    for (int lap = 1; lap <= 11; lap++) {
+        evb_replay_lists(bus)->warned_ms = 0;
+        publish(BURST);
+        RUN_UNTIL(reader->laps.live_events >= BURST);
+        end_lap(reader);
+        ck_assert_int_eq(log_warnings("the subscription to t.*", "losing ground"), lap > 8);
+    }
+    expect_all(behind);
+}
+END_TEST
+
+static struct evb_reader *miss_events(void)
+{
+    for (int i = 0; i < subscriber_count; i++)
+        await_confirmation(&subscribers[i]);
+    ck_assert_int_gt(server_command(real, "CLIENT KILL TYPE pubsub"), 0);
+    publish(STORED);
+    return &busy_partition()->redis.recovery.reader;
+}
+
+START_TEST(outrun_recovery_hands_over_and_leaves_only_busy_channels)
+{
+    open_at(real->url, NULL, NULL);
+    struct subscriber *first = add("t.*", ""), *second = add("t.*", ""), *idle = add("idle", "");
+    struct evb_reader *recovery = miss_events();
+    outrun(recovery);
+    ck_assert(!recovery->running && reader_of(first)->running);
+
+    RUN_UNTIL((publish(20), is_left(first)));
+    ck_assert(!is_left(idle));
+    ck_assert_int_eq(log_count("only the history"), 1);
+    expect_all(first);
+    expect_all(second);
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+}
+END_TEST
+
+START_TEST(recovery_continues_for_those_that_cannot_read)
+{
+    open_at(real->url, _i ? "recovery.max.time" : NULL, "1h");
+    struct subscriber *behind = add("t.*", _i ? "" : "deliver=inline");
+    struct evb_reader *recovery = miss_events();
+    outrun(recovery);
+    ck_assert(recovery->running);
+
+    recovery->laps.losses = 8;
+    for (int lap = 0; lap < 2; lap++) {
+        publish(BURST);
+        RUN_UNTIL(recovery->laps.live_events >= BURST);
+        end_lap(recovery);
+    }
+    ck_assert_int_eq(log_warnings("the recovery after an outage is losing ground"), 1);
+    expect_all(behind);
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+}
+END_TEST
+
+START_TEST(time_limit_of_an_outrun_recovery_spans_connections)
+{
+    open_at(real->url, "recovery.max.time", "1h");
+    add("t.*", "");
+    struct evb_reader *recovery = miss_events();
+    outrun(recovery);
+
+    ck_assert_int_gt(server_command(real, "CLIENT KILL TYPE pubsub"), 0);
+    RUN_UNTIL(!recovery->running);
+    busy_partition()->redis.recovery.spent_ms += 3600000;
+    RUN_UNTIL(log_count("may be missing", "recovery.max.time") == 1);
+}
+END_TEST
+
+START_TEST(partition_leaves_its_part_of_a_pattern)
+{
+    if (server_is_redis_6()) {
+        suite_skip("sharding needs Redis 7.0");
+        return;
+    }
+    struct cluster cluster;
+    cluster_start(&cluster, 3, false);
+    bus_end(publisher);
+    publisher = bus_with("redis.url", cluster.url, "cluster.sharding", "yes", NULL);
+    expect_connected(publisher, SOON);
+    publish(STORED);
+    open_at(cluster.url, "cluster.sharding", "yes");
+
+    struct subscriber *behind = add(">", "from=all");
+    outrun(reader_of(behind));
+    const struct evb_via *via = behind->sub->entry->via;
+    ck_assert(via->left == evb_partition_bit(busy_partition()));
+    publish(BURST);
+    expect_all(behind);
+    cluster_free(&cluster);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("replay_behind");
+    TCase *tests = tcase_create("replay_behind");
+
+    suite_add_tcase(suite, tests);
+    suite_set_timeout(tests, 60);
+    tcase_add_checked_fixture(tests, start, end);
+    tcase_add_loop_test(tests, outrun_subscription_leaves_its_channel_and_skips_nothing, 0,
+                        (int)EVB_COUNT(readers));
+    tcase_add_test(tests, event_between_the_last_page_and_the_return_is_read);
+    tcase_add_loop_test(tests, live_subscription_keeps_the_channel, 0, 3);
+    tcase_add_loop_test(tests, new_subscription_waits_for_the_return_and_gets_nothing_older, 0,
+                        (int)EVB_COUNT(newcomers));
+    tcase_add_test(tests, bus_returns_when_the_load_falls);
+    tcase_add_test(tests, verdict_outlasts_a_connection);
+    tcase_add_loop_test(tests, unstored_events_are_a_gap, 0, 2);
+    tcase_add_test(tests, refused_history_ends_the_absence_with_a_gap);
+    tcase_add_test(tests, lost_ground_is_logged_once);
+    tcase_add_test(tests, outrun_recovery_hands_over_and_leaves_only_busy_channels);
+    tcase_add_loop_test(tests, recovery_continues_for_those_that_cannot_read, 0, 2);
+    tcase_add_test(tests, time_limit_of_an_outrun_recovery_spans_connections);
+    tcase_add_test(tests, partition_leaves_its_part_of_a_pattern);
+    return suite_run(suite, argc, argv);
+}
