@@ -15,11 +15,29 @@ $(RB)/%/chaos-process: tests/chaos/process.c $(RB)/%/build/libevbus.so
 $(B)/chaos-detour.so: tests/chaos/detour.c $(call setting_files,CC)
 	$(call say,LD)$(CC) $(STD) $(WARN) -O1 -fPIC -shared -o $@ $<
 
+# In these programs, the bus leaves channels often: see outrun.c.
+OUTRUN_OBJ := $(B)/tests/fixtures/outrun.o
+OUTRUN_LINK := -Wl,--wrap=evb_laps_advance,--wrap=evb_stream_read_page
+OUTRUN_TESTS := $(addprefix outrun_,it_replay it_replay_last it_caught_up it_history_recovery \
+	it_history_faults it_durable it_leader it_resend)
+
+$(B)/outrun_chaos-process: tests/chaos/process.c $(OUTRUN_OBJ) $(B)/libevbus.a
+	$(call say,LD)$(CC) $(PROGRAM_CFLAGS) $(PROGRAM_LINK) $(OUTRUN_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) -pthread
+
+$(foreach s,$(INTEGRATION_SRC),$(eval $(B)/outrun_$(notdir $(s:.c=)): $(B)/$(s:.c=.o)))
+$(OUTRUN_TESTS:%=$(B)/%): $(OUTRUN_OBJ) $(HARNESS) $(B)/libevbus.a
+	$(call say,LD)$(TEST_LINK) $(OUTRUN_LINK) -o $@ $(filter-out %.a,$^) $(B)/libevbus.a $(TEST_LIBS)
+
+check-outrun: $(CHAOS_PROGRAMS) $(B)/outrun_chaos-process $(OUTRUN_TESTS:%=$(B)/%) $(B)/evbus
+	@$(SHORT_RUN) $(NO_REALTIME) tests/run.sh $(OUTRUN_TESTS)
+	@$(CHAOS) --seeds $(or $(SEEDS),10) --with outrun
+
 # With the flags of check-san, which shares the objects.
 chaos-sanitized:
 	+@$(MAKE_ALL) $(ASAN_BUILD) $(B)/asan/chaos-process
 
 chaos: $(CHAOS_PROGRAMS) $(if $(filter asan,$(WITH)),chaos-sanitized) \
+		$(if $(filter outrun,$(WITH)),$(B)/outrun_chaos-process) \
 		$(patsubst %,$(RB)/%/chaos-process,$(filter $(LATER_RELEASES),$(WITH)))
 	@$(CHAOS) $(if $(LOGS),--logs '$(LOGS)') $(SEED_OPTIONS)
 
@@ -31,4 +49,4 @@ check-chaos: $(CHAOS_PROGRAMS) chaos-sanitized
 	@$(CHAOS) --seed 3 17 1029 10019 21 100000004 --jobs 4
 	@$(CHAOS) --seed 4 --with asan
 
-.PHONY: chaos check-chaos chaos-sanitized
+.PHONY: chaos check-chaos check-outrun chaos-sanitized

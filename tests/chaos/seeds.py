@@ -19,6 +19,7 @@ from system import BUILD, releases_from, spawn
 
 RELEASES = releases_from("0.1.0")
 PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process",
+            "outrun": BUILD / "outrun_chaos-process",
             **{release: BUILD / "released" / release / "chaos-process" for release in RELEASES}}
 SEED_SECONDS = 780
 
