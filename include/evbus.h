@@ -219,6 +219,10 @@ evbus *evbus_default(void);
  * redelivered. */
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
+/* The program is dying of an error: call this before unsubscribing, closing or exit(). If closing
+ * leaves an event unfinished that has started by now, a sole job uses an attempt, several jobs stay
+ * pending, and a durable subscription or leader counts a crash. */
+int evbus_note_crash(evbus *bus);
 /* The last step of a shutdown; see evbus_close(). Unsent events are dropped and logged. Waits for
  * running handlers, and up to a second for Redis to take the results of those that finished after
  * closing had timed out. */

@@ -93,6 +93,10 @@ struct evb_flows { /* of a bus */
     struct evb_timer timer; /* loop only: checks the paused subscriptions */
 
     atomic_int waiting; /* completed inputs that wait for their follow-ups */
+
+    /* atomic; see crash.h */
+    atomic_uint crash_notes; /* calls of evbus_note_crash() */
+    atomic_int suspects;     /* jobs that were given up together after such a call */
 };
 
 struct evb_flow {
@@ -120,6 +124,10 @@ struct evb_flow {
     _Atomic int64_t turn_ms;     /* monotonic: when all running calls become `ignored`; 0: never */
     _Atomic int64_t work_ms;     /* how long a call works before it publishes; sets the turn */
     _Atomic int64_t largest_use; /* the most room that a successful call has used under the limit */
+
+    /* atomic; see evb_crash_track_event() */
+    _Atomic uint64_t unfinished_key; /* 0: none */
+    atomic_uint unfinished_notes;
 
     /* atomic; see shortage.c */
     atomic_bool paused;        /* no event starts before the loop has checked `obstacle` */

@@ -2,6 +2,7 @@
 #include "local/queue_pending.h"
 #include "base/alloc.h"
 #include "event/seen.h"
+#include "local/crash.h"
 
 struct evb_in_hand {
     struct evb_in_hand *next;
@@ -81,6 +82,7 @@ void evb_queue_settle(struct evb_pending_list list, const struct evb_thread *thr
 void evb_queue_remember(struct evb_pending_list list, evbus_sub *sub, evbus_event *event,
                         const struct evb_thread *thread)
 {
+    evb_crash_track_event(sub, event, evb_crash_count_notes(sub));
     struct evb_in_hand *one = evb_alloc(sizeof *one);
     if (!one)
         return;

@@ -11,6 +11,7 @@
 #include "features/group/group_retry.h"
 #include "features/request/request.h"
 #include "local/explicit.h"
+#include "local/crash.h"
 #include "local/follow_up.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -238,6 +239,8 @@ static bool keeps_place(const struct evb_group *group, const struct evb_hold *ho
 
 void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold, enum evb_group_back how)
 {
+    if (how == EVB_BACK_UNBEGUN && hold->input && atomic_load(&hold->input->is_suspect))
+        how = EVB_BACK_INHERITED;
     if (how == EVB_BACK_UNBEGUN && keeps_place(group, hold))
         how = EVB_BACK_LEFT;
     leave_member(hold);
@@ -522,6 +525,18 @@ static void warn_of_running_jobs(const struct evb_group *group, const char *why,
                 group->name.group, count, evb_plural(count, "job", "jobs"), why, remedy);
 }
 
+/* True: the job was running, and has failed because of evbus_note_crash(). */
+static bool fail_if_crashed(struct evb_group *group, struct evb_hold *hold)
+{
+    if (!evb_hold_has_begun(hold))
+        return false;
+    struct evb_result result = evb_crash_give_up_job(hold->input);
+    if (result.answer != EVB_ANSWER_FAILED || !evb_hold_time_out(hold, result.reason))
+        return false;
+    evb_group_fail(group, hold, NULL);
+    return true;
+}
+
 void evb_group_give_back(struct evb_group *group, bool begun)
 {
     if (begun)
@@ -529,6 +544,8 @@ void evb_group_give_back(struct evb_group *group, bool begun)
                              "unsubscribe and finish the jobs, and then close");
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (begun && fail_if_crashed(group, hold))
+            continue;
         if (evb_hold_take_back(hold, begun) || (begun && hold->awaits))
             evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
     }

@@ -348,10 +348,13 @@ static void ask(struct evb_durable *durable, bool leave)
     end_expired_term(durable);
     if (evb_progress_checkpoint(durable->progress, &handled))
         evb_position_write(handled, place);
+    const char *mode = !leave                                  ? "stay"
+                       : evb_careful_has_crashed(durable->sub) ? "abandon"
+                                                               : "leave";
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, durable->key, evb_redis_key(redis, EVB_KEY_CHECKPOINTS));
     EVB_WORDS(&args.values, durable->owner, place,
-              place[0] ? evb_redis_stream(redis)->facts.epoch : "", leave ? "leave" : "stay",
+              place[0] ? evb_redis_stream(redis)->facts.epoch : "", mode,
               EVB_NUMBER(lease_ms(durable)),
               EVB_NUMBER(evb_lease_key_ms(evb_redis_stream(redis)->idle_ms)),
               durable->sub->entry->pattern);

@@ -583,12 +583,24 @@ static bool has_predecessor(const struct evb_lease *lease, const struct evb_leas
     return false;
 }
 
+static bool has_crashed_member(const struct evb_lease *lease)
+{
+    EVB_LIST_EACH(&lease->members, node) {
+        const evbus_sub *sub = evb_container(node, struct evb_lease_member, node)->sub;
+        if ((lease->closing || evb_sub_is_settled(sub)) && evb_careful_has_crashed(sub))
+            return true;
+    }
+    return false;
+}
+
 /* See redis/scripts/lease/lead.lua. */
 void evb_lease_question(struct evb_lease *lease, bool leave)
 {
     if (lease->asked || !evb_lease_is_ready(lease))
         return;
-    const char *mode = leave                                ? "leave"
+    lease->has_crashed = lease->holds && (lease->has_crashed || has_crashed_member(lease));
+    const char *mode = leave && lease->has_crashed          ? "abandon"
+                       : leave                              ? "leave"
                        : lease->holds                       ? "stay"
                        : lease->looks                       ? "look"
                        : lease->above > 0 && !lease->waited ? "careful"

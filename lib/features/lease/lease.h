@@ -67,6 +67,7 @@ struct evb_lease {
     bool asked, leaving;              /* a question, the last one, is under way */
     bool noticed;                     /* since it was asked, the holder may have left */
     bool closing;                     /* the bus ends */
+    bool has_crashed;                 /* see evb_careful_has_crashed(): a member of this term */
     bool holds;                       /* as far as it knows */
     bool anew;                        /* since then its members have not begun */
     bool looks;                       /* after an outage: who held it before comes first */

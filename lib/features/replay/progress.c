@@ -744,6 +744,14 @@ bool evb_progress_has_passed_end(struct evb_progress *progress, bool completed,
     return has_passed;
 }
 
+bool evb_progress_is_pending(struct evb_progress *progress, uint64_t key)
+{
+    pthread_mutex_lock(&progress->lock);
+    bool is_pending = find_pending(progress, key) != NULL;
+    pthread_mutex_unlock(&progress->lock);
+    return is_pending;
+}
+
 size_t evb_progress_count_pending(struct evb_progress *progress)
 {
     pthread_mutex_lock(&progress->lock);

@@ -216,6 +216,8 @@ void evb_progress_advance(struct evb_progress *progress, struct evb_position at)
  * `completed`, none of them may be pending either. Any thread. */
 bool evb_progress_has_passed_end(struct evb_progress *progress, bool completed,
                                  struct evb_position *end);
+/* Whether the event with this evb_seen_key() is pending. Any thread. */
+bool evb_progress_is_pending(struct evb_progress *progress, uint64_t key);
 /* The number of pending events that have a position. Any thread. */
 size_t evb_progress_count_pending(struct evb_progress *progress);
 /* The time that they need, at the rate at which their number has fallen since the first call.

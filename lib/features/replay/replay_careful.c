@@ -1,6 +1,7 @@
 /* replay_careful.c - see replay_careful.h. */
 #include "features/replay/replay_careful.h"
 #include "base/clock.h"
+#include "local/crash.h"
 #include "local/lanes.h"
 
 enum { CRASHES_LEAST = 2 };    /* a single kill usually has another cause */
@@ -66,6 +67,13 @@ bool evb_careful_awaits_save(const evbus_sub *sub)
     struct evb_replay *replay = evb_replay_of(sub);
     return replay && is_careful(replay) && evb_progress_has_checkpoint(&replay->progress) &&
            evb_progress_is_unsaved(&replay->progress);
+}
+
+bool evb_careful_has_crashed(const evbus_sub *sub)
+{
+    uint64_t key;
+    return evb_crash_blames_event(sub, &key) &&
+           evb_progress_is_pending(&evb_replay_of(sub)->progress, key);
 }
 
 void evb_careful_await_reply(const evbus_sub *sub)

@@ -13,6 +13,9 @@
 void evb_careful_note_lease(const evbus_sub *sub, int64_t crashes);
 /* Whether the holder must save the checkpoint at once. */
 bool evb_careful_awaits_save(const evbus_sub *sub);
+/* Whether evbus_note_crash() has blamed an event that is still unfinished. The holder then abandons
+ * its lease instead of releasing it, and the next one counts a crash. */
+bool evb_careful_has_crashed(const evbus_sub *sub);
 /* A checkpoint is being sent, and a read could overtake it. */
 void evb_careful_await_reply(const evbus_sub *sub);
 /* How many of `events` may be read now. */

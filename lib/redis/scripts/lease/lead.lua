@@ -11,6 +11,8 @@
 --        polls, their times for each checkpoint (polls.lua)..., the highest new count of crashes.lua if it exceeds 1};
 --        or {0, the holder or "", its token, ms to wait}
 --
+-- "abandon" is "leave" after a crash. It leaves an expired lease behind, so that the next holder counts the crash.
+--
 -- The token outlives the lease, so that it keeps increasing. After a flush, it is rebuilt from the clock and the
 -- caller's token, and the previous holder continues. Candidates that have seen a holder wait ("careful"), because its
 -- lease may still be valid.
@@ -24,6 +26,8 @@ local lease, candidates, witnesses = KEYS[1], KEYS[2], KEYS[3]
 --@include lease/includes/witness.lua
 local me, mode, length, key_ttl = ARGV[1], ARGV[2], tonumber(ARGV[3]), ARGV[4]
 local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
+local abandons = mode == 'abandon'
+if abandons then mode = 'leave' end
 allow_oom(lease)
 local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed', 'skip', 'released', 'polls', 'successor')
 local holder, left, stored_token = row[1], tonumber(row[2] or '0') - now, row[3]
@@ -111,11 +115,13 @@ if holder and holder ~= me and left > 0 then
   return wait_as_candidate(holder, mode == 'look' and math.max(left, length) or left)
 end
 if mode == 'leave' and holder ~= me and existed then return {0, '', token, 0} end
-local is_released = existed and not holder and released_token == whole(token) -- so no holder can return
+local is_released = existed and (not holder or left <= 0) and released_token == whole(token) -- so no holder can return
 if mode == 'look' and holder ~= me and not is_released then return wait_as_candidate('', length) end
 if mode == 'careful' and (rolled_back or not existed) then return wait_as_candidate('', length) end
 local reply = hold_or_release()
-if reply[OUTCOME] == NEW_HOLDER or mode == 'leave' or successor == me then
+if abandons then
+  redis.call('HSET', lease, 'owner', me, 'until', 0)
+elseif reply[OUTCOME] == NEW_HOLDER or mode == 'leave' or successor == me then
   --@include lease/includes/crashes.lua
   -- `successor` has taken over after a crash. It also counts for subscriptions that join after its election.
   local follows_crash = mode ~= 'leave' and (reply[OUTCOME] == STILL_HOLDER or is_crash(holder))

@@ -1,12 +1,13 @@
 -- Saves and reads the checkpoint of a durable subscription, and takes, renews or releases its lease.
 --
 -- KEYS   the subscription's hash, the hash of witness.lua
--- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay" or "leave", lease (ms), how long the key is listed
---        (ms), the pattern
+-- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay", "leave" or "abandon", lease (ms), how long the key is
+--        listed (ms), the pattern
 -- reply  {1, checkpoint or the result of witness.lua, epoch or "", for a new owner the result of eviction.lua or "",
 --        the id of an event to skip (skip_event.lua) or "", for a new owner after a crash the count of crashes.lua};
 --        or {0, owner, ms left, the recorded pattern or ""} if another owner has the lease
 --
+-- "abandon" leaves an expired lease behind, so that the next owner counts a crash.
 -- The field `length` includes the `until` that it belongs to, because older processes renew without updating it.
 
 --@include includes/clock.lua
@@ -43,12 +44,14 @@ else
 end
 if ARGV[4] == 'leave' then
   redis.call('HDEL', key, 'owner', 'until', 'length')
+elseif ARGV[4] == 'abandon' then
+  lease(owner, 0)
 else
   lease(owner, ARGV[5])
 end
 renew_key(key, ARGV[6])
 local is_new_owner, policy = known[1] ~= owner, nil
-if is_new_owner or ARGV[4] == 'leave' or place ~= '' and not known[4] then
+if is_new_owner or ARGV[4] ~= 'stay' or place ~= '' and not known[4] then
   add_to_index(key, ARGV[6])
   policy = evicting_policy()
   if place ~= '' then add_witness(key, place, ARGV[6], policy) end
