@@ -200,6 +200,7 @@ END_TEST
 START_TEST(event_between_the_last_page_and_the_return_is_read)
 {
     struct subscriber *behind = start_absent("from=all");
+    ck_assert(evb_replay_of(behind->sub)->polls); /* the return may overtake the last page */
     publish_after = sent;
     RUN_UNTIL(sent > publish_after);
     expect_all(behind);
@@ -288,11 +289,13 @@ END_TEST
 START_TEST(refused_history_ends_the_absence_with_a_gap)
 {
     struct subscriber *behind = start_absent("from=all");
+    RUN_UNTIL(server_command(real, "PUBSUB NUMPAT") == 0);
     reader_of(behind)->hooks->failed("ERR refused", reader_of(behind)->user);
-    RUN_UNTIL(!is_left(behind));
-    ck_assert_int_gt(evbus_stat(bus, "gaps"), 0);
-    publish(1);
-    RUN_UNTIL(recorder_has(&behind->got, 0, sent));
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), 1);
+
+    publish(1); /* after that gap, and before the return */
+    is_throttled = false;
+    RUN_UNTIL(!is_left(behind) && recorder_has(&behind->got, 0, sent));
     ck_assert_int_eq(behind->got.doubled, 0);
 }
 END_TEST
