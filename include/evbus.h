@@ -483,6 +483,7 @@ int evbus_reply_error(evbus *bus, const evbus_event *request, const char *messag
 int evbus_history_async(evbus *bus, const char *query, evbus_list_fn fn, void *user);
 evbus_list *evbus_history(evbus *bus, const char *query, int timeout_ms); /* newest first */
 int evbus_list_count(const evbus_list *list);
+int evbus_list_omitted(const evbus_list *list);                /* matches above event.max.bytes */
 evbus_event *evbus_list_at(const evbus_list *list, int index); /* borrowed */
 void evbus_list_free(evbus_list *list);                        /* accepts NULL */
 

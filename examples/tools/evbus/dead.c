@@ -125,11 +125,12 @@ static int list_letters(struct cli *cli, struct dead *dead)
         print_json(stdout, evbus_list_at(list, i));
     if (!cli->json && count)
         print_table(list);
-    if (!count)
+    search_report_omitted(evbus_list_omitted(list));
+    if (!count && !evbus_list_omitted(list))
         cli_note(cli, "no dead letters");
     else if (count == 50 && !dead->limit)
         cli_note(cli, "showing the newest 50: raise --limit for more");
-    else if (!cli->json)
+    else if (count && !cli->json)
         cli_note(
             cli,
             "evbus dead show ID prints the details, and evbus dead retry ID retries the event");
@@ -170,8 +171,11 @@ static void print_letter(evbus_event *letter)
     print_format(stdout, "data        %d", letter);
 }
 
-static int not_found(const char *id)
+/* The result of a query for an ID has no letter. */
+static int not_found(const evbus_list *list, const char *id)
 {
+    if (evbus_list_omitted(list) > 0)
+        return CLI_ERROR;
     cli_error("no dead letter %s: it was retried or dropped before, or retention has removed it "
               "(group.dead.ttl, group.dead.max.bytes)",
               id);
@@ -194,8 +198,10 @@ static int show(struct cli *cli, struct dead *dead, const char *id)
             putchar('\n');
         print_letter(evbus_list_at(list, i));
     }
+    search_report_omitted(evbus_list_omitted(list));
+    int status = count ? CLI_OK : not_found(list, id);
     evbus_list_free(list);
-    return count ? CLI_OK : not_found(id);
+    return status;
 }
 
 /* ---- retry and drop ---- */
@@ -203,7 +209,15 @@ static int show(struct cli *cli, struct dead *dead, const char *id)
 struct tally {
     bool back;
     int done, before, failed, status;
+    int omitted; /* letters that are too large to be read */
 };
+
+/* A later slice counts some of the first one's again. */
+static void note_omitted(struct tally *tally, const evbus_list *list)
+{
+    if (evbus_list_omitted(list) > tally->omitted)
+        tally->omitted = evbus_list_omitted(list);
+}
 
 static void print_result(const struct cli *cli, const evbus_event *letter, const char *result)
 {
@@ -274,6 +288,7 @@ static void settle_slices(const struct dead *dead, const evbus_event *newest, st
             tally->status = cli_fail();
             return;
         }
+        note_omitted(tally, slice);
         const evbus_event *last = evbus_list_at(slice, 0);
         continues = last && settle_list(dead, slice, tally) &&
                     evbus_event_time_us(last) < evbus_event_time_us(newest);
@@ -292,6 +307,7 @@ static void settle_all(const struct cli *cli, const struct dead *dead, struct ta
         tally->status = cli_fail();
         return;
     }
+    note_omitted(tally, newest);
     if (dead->limit)
         settle_list(dead, newest, tally);
     else if (evbus_list_count(newest) > 0)
@@ -299,6 +315,9 @@ static void settle_all(const struct cli *cli, const struct dead *dead, struct ta
     evbus_list_free(newest);
     cli_note(cli, "%d %s, %d already retried or dropped, %d failed", tally->done,
              tally->back ? "retried" : "dropped", tally->before, tally->failed);
+    search_report_omitted(tally->omitted);
+    if (tally->omitted && tally->status == CLI_OK)
+        tally->status = CLI_ERROR;
 }
 
 static void settle_one(const struct cli *cli, const struct dead *dead, const char *id,
@@ -306,12 +325,14 @@ static void settle_one(const struct cli *cli, const struct dead *dead, const cha
 {
     evbus_list *list = find(dead, id, "100");
     int count = list ? evbus_list_count(list) : -1;
+    if (list)
+        search_report_omitted(evbus_list_omitted(list));
     if (count == 1) {
         settle(cli, dead, evbus_list_at(list, 0), tally);
     } else if (count < 0) {
         tally->status = cli_fail();
     } else if (count == 0) {
-        tally->status = not_found(id);
+        tally->status = not_found(list, id);
     } else {
         cli_error("event %s has %d dead letters: give the ID of one, or --group (evbus dead show "
                   "%s prints them)",

@@ -110,7 +110,7 @@ static int print_list(const struct cli *cli, const struct history *history, cons
                  count);
     else if (count == LIMIT && !history->limit)
         cli_note(cli, "showing the newest %d: raise --limit for more", count);
-    return count ? CLI_OK : nothing(cli, history);
+    return count || evbus_list_omitted(list) ? CLI_OK : nothing(cli, history);
 }
 
 static bool records_causes(const struct flow *flow)
@@ -175,7 +175,8 @@ static int trace_list(const struct search *search, const struct history *history
         flow_add_event(&tracing.flow, evbus_list_at(list, i), NULL);
     if (!search->cli->json)
         add_jobs(search, history, &tracing);
-    int status = print_flow(search->cli, history, &tracing.flow);
+    bool is_all_omitted = tracing.flow.count == 0 && evbus_list_omitted(list) > 0;
+    int status = is_all_omitted ? CLI_OK : print_flow(search->cli, history, &tracing.flow);
     flow_fini(&tracing.flow);
     return status;
 }
@@ -195,8 +196,11 @@ static int ask(const struct cli *cli, const struct history *history, evbus *bus,
         return cli_fail();
     int status =
         history->trace ? trace_list(&search, history, list) : print_list(cli, history, list);
+    int omitted = evbus_list_omitted(list);
     evbus_list_free(list);
-    return status;
+    search_report_omitted(omitted);
+    bool is_export = history->waiting && cli->json; /* for pub --envelope */
+    return omitted && is_export ? CLI_ERROR : status;
 }
 
 static int trace_file(const struct cli *cli, const struct history *history)

@@ -89,18 +89,40 @@ static bool print_job(json_t *job, void *unused)
     return is_built && !ferror(stdout);
 }
 
+struct listing {
+    search_job_fn fn;
+    json_t *found;
+    bool wants_events;
+    int64_t omitted; /* jobs whose event is missing */
+};
+
+/* A dead letter that is too large for the connection has no ID either. */
+static bool take_job(json_t *job, void *user)
+{
+    struct listing *listing = user;
+    bool has_id = *field_text(job, "id", "");
+    bool is_unread = !has_id && strcmp(text_or_dash(job, "state"), "dead") == 0 &&
+                     !field_text(job, "group", NULL);
+    listing->omitted +=
+        is_unread || (listing->wants_events && has_id && !field_text(job, "envelope", NULL));
+    return listing->fn(job, listing->found);
+}
+
 /* Adds the jobs to `found`, except that a JSON listing prints them instead. See search_jobs(). */
 static int64_t find(const struct jobs *jobs, json_t *found)
 {
     const struct cli *cli = jobs->cli;
-    char *query = search_query(cli->inspects && (cli->json || jobs->id) ? "data=yes" : "",
+    struct listing listing = {.fn = cli->inspects && cli->json ? print_job : collect,
+                              .found = found,
+                              .wants_events = cli->inspects && (cli->json || jobs->id)};
+    char *query = search_query(listing.wants_events ? "data=yes" : "",
                                (const char *const[]){"type", jobs->type, "group", jobs->group,
                                                      "state", jobs->state, "id", jobs->id,
                                                      "correlation", jobs->correlation, NULL});
-    int64_t count =
-        search_jobs(&(struct search){cli, jobs->bus, (int)jobs->wait_ms}, query, jobs->limit,
-                    cli->inspects && cli->json ? print_job : collect, found);
+    int64_t count = search_jobs(&(struct search){cli, jobs->bus, (int)jobs->wait_ms}, query,
+                                jobs->limit, take_job, &listing);
     free(query);
+    search_report_omitted(listing.omitted);
     return count;
 }
 
@@ -222,6 +244,10 @@ static int report_absence(const struct jobs *jobs)
     bool is_known = evbus_list_count(list) > 0;
     if (is_known)
         print_stored(jobs, evbus_list_at(list, 0));
+    else if (evbus_list_omitted(list) > 0)
+        cli_error("%s is not in any queue, and its event in the history exceeds "
+                  "event.max.bytes: " SEARCH_SIZE_ADVICE,
+                  jobs->id);
     else
         print_unknown(jobs);
     evbus_list_free(list);

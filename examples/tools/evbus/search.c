@@ -1,6 +1,7 @@
 /* search.c - waits for a history query, and pages through jobs. */
 #include "search.h"
 #include "fields.h"
+#include "output.h"
 #include "progress.h"
 #include <poll.h>
 #include <stdatomic.h>
@@ -107,6 +108,16 @@ evbus_list *search_history(const struct search *search, const char *query, const
         evbus_set_error(answer->error, answer->message);
     free(answer);
     return list;
+}
+
+void search_report_omitted(int64_t count)
+{
+    if (count <= 0)
+        return;
+    output_flush();
+    cli_error(
+        "%lld event%s left out, because the data exceeds event.max.bytes: " SEARCH_SIZE_ADVICE,
+        (long long)count, count == 1 ? " was" : "s were");
 }
 
 int64_t search_jobs(const struct search *search, const char *query, int64_t limit, search_job_fn fn,

@@ -5,6 +5,8 @@
 #include "cli.h"
 #include <jansson.h>
 
+#define SEARCH_SIZE_ADVICE "raise that limit, as in -X event.max.bytes=64MiB"
+
 struct search {
     const struct cli *cli;
     evbus *bus;
@@ -16,6 +18,8 @@ struct search {
 char *search_query(const char *start, const char *const *options);
 /* As evbus_history(). `what` is for progress_begin(). */
 evbus_list *search_history(const struct search *search, const char *query, const char *what);
+/* Reports that so many events are not shown because of their size, unless there are none. */
+void search_report_omitted(int64_t count);
 
 /* Borrows a job of evbus_jobs_json(). False ends the search. */
 typedef bool (*search_job_fn)(json_t *job, void *user);

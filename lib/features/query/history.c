@@ -256,6 +256,28 @@ static void next_turn(struct evbus *bus)
     }
 }
 
+/* Counts an event that exceeds event.max.bytes, if the result would have had it. An envelope that
+ * the connection has cut cannot be read, but has passed the script's filter. 0 or EVBUS_ENOMEM. */
+static int count_omitted(struct evb_history *history, const struct evb_reply *const entry[3],
+                         const struct evb_moment *at)
+{
+    size_t prefix = history->redis.part->prefix_length;
+    evbus_event *event = NULL;
+    const char *why;
+    if (!entry[2]->cut &&
+        evb_codec_read(entry[2]->text, entry[2]->length, entry[1]->text + prefix,
+                       entry[1]->length - prefix, SIZE_MAX, 0, &event, &why) == EVBUS_ENOMEM)
+        return evb_fail_memory();
+
+    bool matches =
+        !event || evb_query_wants(&history->query, event, history->query.waiting ? NULL : at);
+    int64_t time_us = event ? event->time_us : at->ms * 1000;
+    if (matches && !evb_found_has(&history->found, history->query.limit, time_us))
+        history->found.omitted++;
+    evbus_event_unref(event);
+    return 0;
+}
+
 static int take(struct evb_history *history, const struct evb_reply *const entry[3],
                 struct evb_position at)
 {
@@ -271,6 +293,8 @@ static int take(struct evb_history *history, const struct evb_reply *const entry
     int rc = waits || unkept
                  ? evb_receive_decode(history->redis.part, entry[1], entry[2], &event)
                  : evb_receive_decode_entry(history->redis.part, at, entry[1], entry[2], &event);
+    if (rc == EVBUS_ETOOBIG)
+        return count_omitted(history, entry, &moment);
     int64_t origin_ms = event ? evb_query_origin_ms(&history->query, event) : 0;
     if (origin_ms)
         history->redis.origin_ms = origin_ms < moment.ms ? origin_ms : moment.ms;

@@ -24,7 +24,7 @@ struct evb_found_item {
 };
 
 struct evbus_list {
-    int count;
+    int count, omitted;
     evbus_event *events[]; /* refs */
 };
 
@@ -413,6 +413,7 @@ evbus_list *evb_found_list(struct evb_found *found, int64_t limit, bool merge)
     evb_map_init(&seen);
     if (list) {
         list->count = 0;
+        list->omitted = found->omitted;
         if (found->count)
             qsort(found->items, found->count, sizeof *found->items, newest_first);
         move(found, list, limit, merge ? &seen : NULL, &failed);
@@ -429,6 +430,11 @@ evbus_list *evb_found_list(struct evb_found *found, int64_t limit, bool merge)
 int evbus_list_count(const evbus_list *list)
 {
     return list ? list->count : evb_fail_null(EVB_NO_LIST, "evbus_list_count: no list (NULL)");
+}
+
+int evbus_list_omitted(const evbus_list *list)
+{
+    return list ? list->omitted : evb_fail_null(EVB_NO_LIST, "evbus_list_omitted: no list (NULL)");
 }
 
 evbus_event *evbus_list_at(const evbus_list *list, int index)

@@ -60,6 +60,7 @@ struct evb_found {                /* zeroed: nothing */
     size_t first;      /* where this source's begin */
     size_t number;     /* of the next one */
     int64_t bytes;     /* of memory that the events hold */
+    int omitted;       /* matching events that were too large to be added */
     bool full;         /* this source has brought enough for the whole answer, */
     int64_t oldest_us; /* ... all of this time or newer */
     bool is_slice;     /* the oldest events of all sources are kept, in whole milliseconds */

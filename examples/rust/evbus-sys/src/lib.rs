@@ -388,6 +388,7 @@ extern "C" {
         timeout_ms: c_int,
     ) -> *mut evbus_list;
     pub fn evbus_list_count(list: *const evbus_list) -> c_int;
+    pub fn evbus_list_omitted(list: *const evbus_list) -> c_int;
     pub fn evbus_list_at(list: *const evbus_list, index: c_int) -> *mut evbus_event;
     pub fn evbus_list_free(list: *mut evbus_list);
     pub fn evbus_cancel_async(

@@ -129,3 +129,15 @@ void job_free(struct job *job)
     free(job->text);
     free(job);
 }
+
+void gateway_add_omitted(json_t *response, int count)
+{
+    if (count <= 0)
+        return;
+    json_object_set_new(response, "omitted", json_integer(count));
+    json_object_set_new(
+        response, "warning",
+        json_sprintf("%d event%s left out, because the data exceeds event.max.bytes: "
+                     "raise the gateway's limit, as in --set event.max.bytes=64MiB",
+                     count, count == 1 ? " was" : "s were"));
+}

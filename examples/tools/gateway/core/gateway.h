@@ -9,6 +9,7 @@
 #include "settings.h"
 #include "tokens.h"
 #include <evbus.h>
+#include <jansson.h>
 #include <pthread.h>
 #include <stdbool.h>
 
@@ -84,5 +85,7 @@ struct job *job_started(struct job *job, int rc);
 void job_on_text(const char *text, int error, void *user);
 void job_on_result(int result, void *user);
 void job_free(struct job *job);
+/* Adds "omitted" and "warning" to a response, if its query has left out events that are too large. */
+void gateway_add_omitted(json_t *response, int count);
 
 #endif

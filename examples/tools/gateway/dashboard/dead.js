@@ -11,10 +11,10 @@ const NEWEST = 20; // so many letters of the largest default size fit into one q
 // `until` leaves out letters that are newer than the confirmation, such as retried events that fail again.
 async function settleAll(verb, { type, group, dead }) {
     const text = groupText({ type, group });
-    const { events } = await get('dead', { type, limit: NEWEST });
+    const { events, warning } = await get('dead', { type, limit: NEWEST });
     const until = events.map((letter) => letter.time).sort((a, b) => Date.parse(a) - Date.parse(b)).at(-1);
     if (!until)
-        return `No dead letters found for ${text}.`;
+        return warning ? `${warning}.` : `No dead letters found for ${text}.`;
     const all = plural(dead, 'dead letter');
     const [title, effect] = verb === 'drop' ? ['Drop', 'permanently discarded'] : ['Retry', 'redelivered to the group'];
     if (!await confirm(`${title} ${all} of ${text}?`,
@@ -27,7 +27,7 @@ async function settleAll(verb, { type, group, dead }) {
         answer = await post(`dead/${verb}`, { type, group, until }, UNLIMITED);
         done += answer.count;
     } while (answer.more && answer.count > 0);
-    const outcome = `${past[verb]} ${plural(done, 'dead letter')} of ${text}.`;
+    const outcome = `${past[verb]} ${plural(done, 'dead letter')} of ${text}.${answer.warning ? ` ${answer.warning}.` : ''}`;
     if (answer.failed)
         throw new Refusal(200, `${plural(answer.failed, 'dead letter')} (${answer.error}). ${outcome}`);
     return answer.more ? `${outcome} More are left: repeat the action.` : outcome;

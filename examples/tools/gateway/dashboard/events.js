@@ -161,7 +161,8 @@ export function reachText({ redisAvailable, memorySince }) {
 function showPast({ events, metadata, hasMore }) {
     const [newest, oldest] = [events[0], events.at(-1)].map((event) => event && time(event.timestamp));
     const found = events.length ? `${plural(events.length, 'event')}, ${oldest} to ${newest}.` : 'No events found.';
-    say('history-what', `${reachText(metadata)}${found}${hasMore ? ' There are older events.' : ''}`);
+    const warning = metadata.warning ? ` ${metadata.warning}.` : '';
+    say('history-what', `${reachText(metadata)}${found}${hasMore ? ' There are older events.' : ''}${warning}`);
     byId('history-head').hidden = events.length === 0;
     byId('older').hidden = !hasMore;
 }

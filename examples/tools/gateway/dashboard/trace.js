@@ -25,6 +25,7 @@ async function find(id) {
     const { steps, metadata } = await ask(`api/events/trace?${new URLSearchParams({ correlationId: id })}`, UNLIMITED, exact);
     const warnings = [reachText(metadata), metadata.historyError && `The history is missing: ${metadata.historyError}.`,
         metadata.jobsError && `Jobs are missing: ${metadata.jobsError}.`,
+        metadata.warning && `${metadata.warning}.`,
         metadata.truncated && `The trace is too large to show in full: use "${command('history', '--trace', id)}".`];
     steps.forEach((step) => step.jobs.forEach((job) => { job.loadedAt = Date.now(); }));
     return { steps, warnings: warnings.filter(Boolean) };

@@ -200,7 +200,8 @@ struct batch {
     bool has_next_slice;
     int64_t end_ms;
     int in_flight, done, failed;
-    int error; /* the first one */
+    int omitted; /* letters that are too large to be read */
+    int error;   /* the first one */
     char reason[sizeof((struct job *)0)->reason];
 };
 
@@ -212,20 +213,26 @@ static void batch_fail(struct batch *batch, int error, const char *reason)
     snprintf(batch->reason, sizeof batch->reason, "%s", reason);
 }
 
+static json_t *batch_result(const struct batch *batch)
+{
+    bool has_more = batch->left > 0 || batch->has_next_slice;
+    json_t *result =
+        json_pack("{s:i, s:i, s:b, s:o*}", "count", batch->done, "failed", batch->failed, "more",
+                  has_more, "error", batch->failed ? json_string(batch->reason) : NULL);
+    gateway_add_omitted(result, batch->omitted);
+    return result;
+}
+
 static void batch_end(struct batch *batch)
 {
     struct request *request = batch->link.owner;
-    bool has_more = batch->left > 0 || batch->has_next_slice;
     fleet_invalidate();
     if (request)
         request->job = NULL;
     if (request && batch->failed && !batch->done)
         refuse(request, batch->error, batch->reason);
     else if (request)
-        request_answer_json_take(request, 200,
-                                 json_pack("{s:i, s:i, s:b, s:o*}", "count", batch->done, "failed",
-                                           batch->failed, "more", has_more, "error",
-                                           batch->failed ? json_string(batch->reason) : NULL));
+        request_answer_json_take(request, 200, batch_result(batch));
     evbus_list_free(batch->letters);
     evbus_event_unref(batch->newest);
     json_decref(batch->body);
@@ -322,6 +329,8 @@ static void on_letter(struct job *job)
 static evbus_list *take_letters(struct batch *batch, struct job *job)
 {
     evbus_list *letters = NULL;
+    if (!job->error && evbus_list_omitted(job->list) > batch->omitted) /* the queries overlap */
+        batch->omitted = evbus_list_omitted(job->list);
     if (job->error) {
         batch_fail(batch, job->error, job->reason);
     } else if (evbus_list_count(job->list) == 0) {

@@ -371,6 +371,7 @@ static struct message *history_message(struct request *request, const struct sea
                                  "eventBusMode", mode_name(request->gateway->bus), "redisAvailable",
                                  bus_is_connected(request->gateway->bus), "truncated", is_truncated,
                                  "more", may_have_more);
+    gateway_add_omitted(metadata, evbus_list_omitted(list));
     if (search->type[0])
         json_object_set_new(metadata, "eventType", json_string(search->type));
     if (!bus_is_connected(request->gateway->bus))

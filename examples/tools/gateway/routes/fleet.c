@@ -233,8 +233,9 @@ static void respond_with_events(struct request *request, const struct result *re
             json_array_append_new(rows, describe(event, result->kind, has_envelopes));
     }
     bool has_more = found > all.limit || count > all.searched;
-    request_answer_json_take(request, 200,
-                             json_pack("{s:o, s:b}", "events", rows, "more", has_more));
+    json_t *answer = json_pack("{s:o, s:b}", "events", rows, "more", has_more);
+    gateway_add_omitted(answer, evbus_list_omitted(result->list));
+    request_answer_json_take(request, 200, answer);
 }
 
 static void respond(struct request *request, const struct result *result)

@@ -4,6 +4,7 @@
 #include "fleet.h"
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 enum { TEXT_ROOM = 512, EVENTS_MAX = 10 };
 
@@ -23,6 +24,17 @@ static bool may_see_events(const struct request *request)
     return request->pass.access.scopes & SCOPE_HISTORY;
 }
 
+static int count_missing_events(struct request *request, const json_t *jobs)
+{
+    char data[8];
+    int count = 0;
+    if (!request_parameter(request, "data", data, sizeof data) || strcmp(data, "yes") != 0)
+        return 0;
+    for (size_t i = 0; i < json_array_size(jobs); i++)
+        count += !json_is_string(json_object_get(json_array_get(jobs, i), "envelope"));
+    return count;
+}
+
 static void on_page(struct job *job)
 {
     struct request *request = request_of(job);
@@ -32,6 +44,7 @@ static void on_page(struct job *job)
         size_t count = fleet_keep_covered(jobs, "type", &request->pass.access);
         for (size_t i = 0; i < count && !may_see_events(request); i++)
             json_object_del(json_array_get(jobs, i), "correlation");
+        gateway_add_omitted(page, count_missing_events(request, jobs));
         request_answer_json_take(request, 200, page);
     }
     job_free(job);
@@ -47,8 +60,11 @@ static void on_events(struct job *job)
             access_covers(&request->pass.access, evbus_event_type(event)))
             json_array_append_new(rows, fleet_describe_event(event));
     }
-    if (request)
-        request_answer_json_take(request, 200, json_pack("{s:o}", "events", rows));
+    if (request) {
+        json_t *answer = json_pack("{s:o}", "events", rows);
+        gateway_add_omitted(answer, evbus_list_omitted(job->list));
+        request_answer_json_take(request, 200, answer);
+    }
     job_free(job);
 }
 
