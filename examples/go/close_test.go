@@ -2,6 +2,8 @@ package evbus_test
 
 import (
 	"context"
+	"runtime"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -40,6 +42,28 @@ func TestCloseWaitsLongerForAPlainHandler(t *testing.T) {
 	}))
 	must(t, bus.Publish("a", nil))
 	must(t, bus.Close())
+}
+
+func TestCloseWaitsForAHandlerThatOtherGoroutinesDelay(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	bus := open(t, map[string]string{})
+	var handled atomic.Int32
+	must(t, bus.Handle(background, "row", func(context.Context, *evbus.Event) error {
+		handled.Add(1)
+		return nil
+	}))
+	runtime.Gosched() // the handler's goroutine begins to wait
+
+	end := time.Now().Add(2 * time.Second)
+	for i := 0; i < 200; i++ { // each keeps the CPU for 10 ms or more at a time
+		go func() {
+			for handled.Load() == 0 && time.Now().Before(end) {
+			}
+		}()
+	}
+	must(t, bus.Publish("row", nil))
+	must(t, bus.CloseWithin(time.Minute))
+	equal(t, handled.Load(), int32(1))
 }
 
 func TestCloseGivesUpWithoutProgress(t *testing.T) {

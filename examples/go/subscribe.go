@@ -132,6 +132,7 @@ func (s *Subscription) start(pattern string, run func()) error {
 		if s.events == nil {
 			s.bus.handlers.Add(1)
 			C.evbus_memory_watch(s.raw, 1)
+			C.evbus_queue_expect_consumer(s.queue.raw, 1) // its goroutine may wait long for a CPU
 		}
 		go s.stopWithContext()
 		go func() {

@@ -34,6 +34,7 @@ evbus_queue *evbus_queue_open(evbus *bus, const char *options);
 evbus_sub *evbus_queue_subscribe(evbus_queue *queue, const char *pattern, const char *options,
                                  int64_t tag);
 int evbus_queue_next(evbus_queue *queue, int timeout_ms, evbus_event **event, int64_t *tag);
+int evbus_queue_expect_consumer(evbus_queue *queue, int on);
 int evbus_queue_fd(evbus_queue *queue);
 int evbus_queue_fd_dup(evbus_queue *queue);
 void evbus_queue_free(evbus_queue *queue);
@@ -787,7 +788,16 @@ function evbus.open(settings, extra)
     if raw == nil then
         return failed()
     end
-    return setmetatable(own_bus({ raw = raw, publish_wait_ms = publish_wait_ms }), Bus)
+    local subscriptions = setmetatable({}, { __mode = "k" })
+    return setmetatable(own_bus({ raw = raw, publish_wait_ms = publish_wait_ms, subscriptions = subscriptions }), Bus)
+end
+
+-- While close() lets other coroutines run, a handler that waits in evbus.poll is certain to continue, however busy they
+-- are. The library would take it for stopped, and drop its backlog.
+local function report_consumer(subscription)
+    if subscription.handler and subscription.queue and subscription.bus.is_closing_in_poll then
+        lib.evbus_queue_expect_consumer(subscription.queue, math.min(subscription.waiters, 1))
+    end
 end
 
 --- Waits until Redis has all that was published, and ends the bus. With evbus.poll, handlers in other coroutines finish
@@ -795,6 +805,10 @@ end
 function Bus:close(timeout)
     local timeout_ms = at_most(milliseconds(timeout, "the timeout", 5000), LONGEST_WAIT_MS)
     local poll = self.has_handlers and coroutine.running() and evbus.poll
+    self.is_closing_in_poll = poll and true
+    for subscription in pairs(self.subscriptions) do
+        report_consumer(subscription)
+    end
     local closed, message, code = ask(self, poll, lib.evbus_queue_close_bus, timeout_ms)
     if code == "ECLOSED" then -- an earlier call has begun closing, so no queue can be opened
         closed, message, code = succeeded(lib.evbus_close(self.raw, timeout_ms))
@@ -961,6 +975,7 @@ function Bus:subscribe(pattern, options, handler)
         loops = {}, -- those that have yet to complete an event
         waiters = 0, -- the coroutines that are in evbus.poll
     })
+    self.subscriptions[subscription] = true
     return setmetatable(own_queue(subscription), Subscription)
 end
 
@@ -989,8 +1004,10 @@ local function poll_subscription(subscription, poll, timeout)
         return failed()
     end
     subscription.waiters = subscription.waiters + 1
+    report_consumer(subscription)
     local in_time = poll(fd, timeout)
     subscription.waiters = subscription.waiters - 1
+    report_consumer(subscription)
     release_descriptor(subscription)
     if subscription.ended then
         return nil, "the subscription has ended", "ECLOSED"

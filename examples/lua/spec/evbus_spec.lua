@@ -113,6 +113,27 @@ describe("a bus without Redis", function()
         end
     end)
 
+    it("waits at close for a handler whose scheduler is busy, but not for one that does not run", function()
+        evbus.poll = coroutine.yield
+        finally(function() evbus.poll = nil end)
+        local own, handled = assert(evbus.open({})), 0
+        local served = assert(own:subscribe("row", function() handled = handled + 1 end))
+        local unserved = assert(own:subscribe("row", error))
+        local serve, close = coroutine.wrap(served.run), coroutine.create(own.close)
+        serve(served)
+        assert(own:publish("row"))
+        assert(coroutine.resume(close, own, 600))
+        while unserved:stat("dropped") == 0 do
+            run("sleep 0.05")
+        end
+        serve(true)
+        assert.are.equal(1, handled)
+        while coroutine.status(close) ~= "dead" do
+            run("sleep 0.02")
+            assert(coroutine.resume(close, true))
+        end
+    end)
+
     it("frees large events beside a large heap", function()
         local growth = run("luajit spec/large_events.lua 2>&1")
         assert.is_true(assert(tonumber(growth), growth) < 200, growth .. " MiB")
