@@ -1,9 +1,9 @@
 /* it_guest_races.c - once unsubscribe, close or free has returned, no handler and no report runs,
  * whatever other threads and Redis were doing. Local unsubscribes under traffic: it_handlers.c. */
 #include "harness/bus.h"
-#include "harness/process.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include "local/queue.h"
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -276,6 +276,11 @@ START_TEST(queue_free_and_pull)
 }
 END_TEST
 
+static bool has_waiting_pull(void *queue)
+{
+    return evb_queue_consumer(queue) == EVB_QUEUE_AWAITED;
+}
+
 /* Who waits in a pull is let go by evbus_queue_free(), though nothing else keeps the queue. */
 START_TEST(queue_free_under_a_waiting_pull)
 {
@@ -283,7 +288,7 @@ START_TEST(queue_free_under_a_waiting_pull)
     for (int i = 0; i < suite_scaled(100); i++) {
         struct puller puller = {.queue = evbus_queue_open(bus, NULL), .patient = true};
         pthread_create(&puller.thread, NULL, pull_all, &puller);
-        ck_assert(until(process_others_sleep, NULL, SOON));
+        ck_assert(until(has_waiting_pull, puller.queue, SOON));
         evbus_queue_free(puller.queue);
         pthread_join(puller.thread, NULL);
         ck_assert_int_eq(puller.end, EVBUS_ECLOSED);

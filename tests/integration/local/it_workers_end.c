@@ -141,6 +141,13 @@ static int stay(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
+/* Until the loop has reached the handlers, the error names another cause. */
+static bool close_times_out_at_handler(void *bus)
+{
+    ck_assert_int_eq(evbus_close(bus, 20), EVBUS_ETIMEDOUT);
+    return strstr(evbus_last_error(), "handler") != NULL;
+}
+
 START_TEST(close_waits_for_queues)
 {
     struct act act = {.bus = two_workers()};
@@ -148,8 +155,7 @@ START_TEST(close_waits_for_queues)
     for (int i = 0; i < 500; i++)
         bus_publish(act.bus, "t", NULL);
     expect_count(&act.calls, WORKERS, SOON);
-    ck_assert_int_eq(evbus_close(act.bus, 20), EVBUS_ETIMEDOUT);
-    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "handler"));
+    ck_assert(until(close_times_out_at_handler, act.bus, SOON));
     ck_assert_int_eq(evbus_close(act.bus, 0), EVBUS_ETIMEDOUT);
     ck_assert_int_eq(atomic_load(&act.result), 0);
     atomic_store(&act.go_on, 1);
