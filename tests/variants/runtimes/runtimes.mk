@@ -1,10 +1,11 @@
 # The Python and Node.js packages on the oldest runtime that each promises, and on the newest of conda-forge.
 # The services of examples/ffi/ on its newest OpenJDK and .NET.
-RUNTIME_TESTS := python_oldest python_newest node_oldest node_newest java_newest dotnet_newest
+RUNTIME_TESTS := python_oldest python_newest python_free_threaded node_oldest node_newest java_newest dotnet_newest
 SELECTED_RUNTIMES = $(or $(ONLY),$(RUNTIME_TESTS))
 
 conda_python_oldest = python=$(shell sed -n 's/^requires-python = ">=\(.*\)"/\1/p' examples/python/pyproject.toml)
 conda_python_newest = postgresql psycopg psycopg2 'pydantic>=2' django sqlalchemy opentelemetry-sdk python
+conda_python_free_threaded = python-freethreading
 conda_node_oldest = nodejs=$(shell sed -n 's/^ *"node": ">=\(.*\)".*/\1/p' examples/node/package.json)
 conda_node_newest = nodejs
 conda_java_newest = 'openjdk>=22'
