@@ -21,7 +21,7 @@ jobs:
       matrix:
         stages: # all those of .ci/run
           - check check-realtime check-compat check-llhttp
-          - style builds lint check-san check-chaos
+          - style builds lint check-san check-jitter check-chaos
           - check-all
     # The instruction counts of `make bench-check` are those of Debian 12's compiler. Some tests create namespaces and
     # chroots, and orphaned servers need an init process.
