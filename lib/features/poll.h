@@ -17,7 +17,7 @@ void evb_poll_follows(evbus_sub *sub); /* the one that leads has looked */
 
 /* ---- a leader with when=always: the schedule belongs to its name ----
  *
- * The lease stores two times: when the current interval began, and when the last finished poll did.
+ * The lease stores two times: the starts of the current interval and of the last successful poll.
  * Each is by the clock of the process that wrote it. A poll that a successor could repeat is called
  * only after a renewal has saved its time. For other leaders, these functions do nothing. */
 
