@@ -1,5 +1,5 @@
 /* it_omitted.c - listings that cannot show an event because of its size say so: the library's, the
- * tool's and the gateway's. The readers have a small event.max.bytes, and the service the default. */
+ * tool's and the gateway's. The readers have a smaller event.max.bytes than the service. */
 #include "fixtures/gateway.h"
 #include "harness/must.h"
 #include "harness/soon.h"

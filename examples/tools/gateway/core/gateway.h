@@ -85,7 +85,7 @@ struct job *job_started(struct job *job, int rc);
 void job_on_text(const char *text, int error, void *user);
 void job_on_result(int result, void *user);
 void job_free(struct job *job);
-/* Adds "omitted" and "warning" to a response, if its query has left out events that are too large. */
+/* Adds "omitted" and "warning" to a response whose query has left out large events. */
 void gateway_add_omitted(json_t *response, int count);
 
 #endif
