@@ -56,7 +56,8 @@
     X(request_failures, "requests that ended otherwise: the bus was closed, Redis refused them")   \
     X(late_replies, "unexpected replies: late, duplicate or forged ones")                          \
     X(answered, "replies and refusals given to requests")                                          \
-    X(late_requests, "requests that reached no handler before their deadline")                     \
+    X(late_requests, "requests that expired before reaching a handler, or were skipped in an "     \
+                     "overload")                                                                   \
     X(resent, "events resent after a disconnection")                                               \
     X(claims_won, "events and keys that this bus claimed")                                         \
     X(claims_lost, "events and keys that another process had handled, or held")                    \

@@ -45,6 +45,11 @@ struct evb_attr {
     bool is_json; /* the value is a number, a boolean, an object or an array, as JSON has it */
 };
 
+struct evb_request_run { /* of a request by one subscription: see local/overload.c */
+    struct evb_request_run *older;
+    void (*free)(struct evb_request_run *run);
+};
+
 struct evb_exchange {            /* of a request or a reply */
     struct evb_text reply_to;    /* of a request: the channel that its answer goes to */
     struct evb_text in_reply_to; /* of a reply: the request's id */
@@ -53,6 +58,7 @@ struct evb_exchange {            /* of a request or a reply */
     /* Added to the deadline for other machines: see evb_bus_set_deadline() and bus/dating.c. */
     _Atomic int64_t elsewhere_ms;
     atomic_bool answered; /* of a request: this process has replied to it or refused it */
+    struct evb_request_run *_Atomic runs; /* owned; newest first */
 };
 
 enum evb_schedule {
@@ -80,9 +86,10 @@ struct evb_result { /* of a handler call */
 
 struct evb_delivery { /* what stands behind an event that is given to one subscription alone */
     const struct evb_delivery_door *door;
-    int attempt;  /* 1 for the first */
-    bool by_hand; /* the next pull does not mean that it is handled */
-    bool is_job;  /* of a group */
+    int attempt;     /* 1 for the first */
+    bool by_hand;    /* the next pull does not mean that it is handled */
+    bool is_job;     /* of a group */
+    bool is_expired; /* a group's request that is acknowledged without reaching the program */
 
     atomic_bool repeats;  /* a failure is followed by a group's retry, or the event was returned */
     atomic_char last_run; /* EVB_LAST_* */

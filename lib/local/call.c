@@ -21,6 +21,8 @@ static int call_staged(evbus_sub *sub, evbus_event *event, void *user)
     struct evb_call call = {.sub = sub, .event = event};
     if (!evb_call_begin(&call))
         return EVB_CALL_NONE;
+    if (event->exchange)
+        evb_overload_note_start(&sub->overload, event);
     evb_sub_note_return(0);
     int rc = sub->extra->handler(sub, call.view ? call.view : event, user);
     evb_sub_note_return(rc);

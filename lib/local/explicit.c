@@ -79,6 +79,38 @@ static void release(evbus_sub *sub, struct evb_lane_item *item, bool again)
         evb_sub_end(sub);
 }
 
+/* ---- batches in an overload ---- */
+
+enum { SUSPENSION_MS = 60000, QUICK_BATCH_MS = 100 };
+
+/* The program has returned a request that expired behind others in its batch. Requests must wait in
+ * the backlog instead, where overload.c can skip them. */
+static void suspend_batching(evbus_sub *sub)
+{
+    struct evb_lanes *lanes = sub->lanes;
+    pthread_mutex_lock(&sub->lock);
+    if (lanes->is_sequential && lanes->width > 1) {
+        lanes->batch = atomic_exchange(&lanes->width, 1);
+        lanes->takes = 0;
+        lanes->suspended_ms = lanes->counted_ms = evb_clock_mono_ms();
+    }
+    pthread_mutex_unlock(&sub->lock);
+}
+
+/* A fast handler gets its batches back early, because it needs them. Lock held. */
+static void count_single_take(struct evb_lanes *lanes)
+{
+    int64_t now_ms = evb_clock_mono_ms();
+    if (now_ms - lanes->counted_ms > QUICK_BATCH_MS) {
+        lanes->counted_ms = now_ms;
+        lanes->takes = 0;
+    }
+    if (++lanes->takes < lanes->batch && now_ms - lanes->suspended_ms < SUSPENSION_MS)
+        return;
+    lanes->width = lanes->batch;
+    lanes->batch = 0;
+}
+
 /* ---- completing ---- */
 
 /* A group has counted its job already. */
@@ -110,6 +142,8 @@ static int land(struct flight *flight, const struct evb_result *result)
     bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
     if (returned && atomic_load(&explicit_of(call->sub)->flights->closing))
         evb_sub_end(call->sub);
+    if (returned && evb_event_time_left_ms(call->event) == 0)
+        suspend_batching(call->sub);
     evb_call_end(call, result);
     report_outcome(flight, result->reason);
     release(call->sub, flight->item, returned && !call->redelivered);
@@ -254,6 +288,8 @@ static bool start(evbus_sub *sub, struct evb_lane_item *item, struct evb_thread 
     if (own && take_off(flight)) {
         evb_sub_ref(sub);
         own->delivery = &flight->delivery;
+        if (own->exchange)
+            evb_overload_note_start(&sub->overload, own);
         *event = own;
         return true;
     }
@@ -268,6 +304,8 @@ static struct evb_lane_item *take_item(evbus_sub *sub, bool *more)
     pthread_mutex_lock(&sub->lock);
     struct evb_lane_item *item = can_start(sub) ? evb_lanes_take(sub->lanes) : NULL;
     sub->lanes->helpers += item != NULL;
+    if (sub->lanes->batch && item)
+        count_single_take(sub->lanes);
     *more = can_start(sub);
     pthread_mutex_unlock(&sub->lock);
     return item;

@@ -85,6 +85,7 @@ void evb_lanes_ignore_keys(struct evb_lanes *lanes, bool one_by_one)
     evb_free(lanes->attr);
     lanes->attr = NULL;
     lanes->key_of = one_by_one ? of_all : NULL;
+    lanes->is_sequential = true;
 }
 
 bool evb_lanes_key_text(const struct evb_lanes *lanes, const evbus_event *event,

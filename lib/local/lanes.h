@@ -31,7 +31,8 @@ struct evb_lanes {
     struct evb_text (*key_of)(const evbus_event *event); /* NULL: an attribute, or no key at all */
     char *attr;                                          /* owned; NULL: none */
     int64_t max_bytes;
-    int full; /* EVB_FULL_* */
+    int full;           /* EVB_FULL_* */
+    bool is_sequential; /* evb_lanes_ignore_keys() was called: a width above 1 is a batch */
 
     int64_t max_events;
     struct evb_node ages, ready;
@@ -45,12 +46,18 @@ struct evb_lanes {
     uint64_t arrivals;
     int64_t count, bytes, peak; /* of what waits, but for `alone` */
 
-    /* the workers that handle the events; helpers changes, the rest is fixed */
+    /* the workers that handle the events; helpers changes, and the width of a batch */
     evbus_sub *sub;              /* borrowed: whose they are */
     struct evb_workers *workers; /* borrowed; NULL: the program is its workers (explicit.h) */
-    int width;                   /* how many events can be in flight */
+    atomic_int width;            /* how many events can be in flight */
     struct evb_work work;
     int helpers; /* workers that have `work`, or were asked to; without workers: events in flight */
+
+    /* while explicit.c suspends batching */
+    int batch;            /* the width to restore; 0: it is not suspended */
+    int takes;            /* since `counted_ms` */
+    int64_t suspended_ms; /* monotonic */
+    int64_t counted_ms;   /* monotonic */
 };
 
 #define EVB_LANE_KEYS "type, correlation, source, attr:NAME, all (one key) or none (no order)"

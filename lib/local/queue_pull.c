@@ -188,15 +188,36 @@ static bool is_wanted(const evbus_sub *sub, evbus_event *event)
            (sub->limit && sub->limit->all_put && !atomic_load(&sub->limit->let_go));
 }
 
+/* Releases the item if its overloaded subscription skips it. Otherwise a queue also delivers
+ * expired requests. limit= has counted the item already. Lock held. */
+static EVB_NOINLINE bool skip_request(struct evb_fifo_item *item)
+{
+    evbus_sub *sub = item->sub;
+    struct evb_delivery *delivery = item->event->delivery;
+    if (sub->limit || !evb_overload_skips(sub->overload, item->event)) {
+        evb_overload_note_start(&sub->overload, item->event);
+        return false;
+    }
+
+    evb_count(sub->metrics, EVB_COUNT_late_requests, 1);
+    if (delivery) {
+        delivery->is_expired = true;
+        delivery->door->answer(item->event, &(struct evb_result){.answer = EVB_ANSWER_HANDLED});
+    }
+    evbus_event_unref(item->event);
+    evb_sub_unref(sub);
+    return true;
+}
+
 /* Those whose subscription ended while they waited are nobody's any more. */
 static int keep_live(evbus_queue *queue, struct evb_fifo_item *items, int count)
 {
     int kept = 0;
     for (int i = 0; i < count; i++)
-        if (is_wanted(items[i].sub, items[i].event))
-            items[kept++] = items[i];
-        else
+        if (!is_wanted(items[i].sub, items[i].event))
             evb_queue_drop_item(queue, &items[i]);
+        else if (!items[i].event->exchange || !skip_request(&items[i]))
+            items[kept++] = items[i];
     return kept;
 }
 

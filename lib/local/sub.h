@@ -17,6 +17,7 @@
 #include "local/fifo.h"
 #include "local/flow.h"
 #include "local/lanes.h"
+#include "local/overload.h"
 #include <evbus.h>
 
 /* how an event comes: bits */
@@ -221,6 +222,8 @@ struct evbus_sub {
     struct evb_slow *slow;           /* owned; NULL: it has never dropped */
     struct evb_watch *watch;         /* owned; NULL: the watchdog has never seen it busy */
     struct evb_sub_waiter *waiters;  /* borrowed: of evb_sub_wait() */
+
+    struct evb_overload *_Atomic overload; /* ref; or NULL */
 };
 
 struct evb_load { /* what a subscription has to do at one moment */
@@ -329,7 +332,8 @@ static inline void evb_sub_flush_count(struct evb_metrics *metrics, struct evb_t
 /* Lock held, or before its first event. NULL: no memory. */
 struct evb_sub_backlog *evb_sub_backlog(evbus_sub *sub);
 bool evb_sub_is_spent(const evbus_sub *sub); /* as many calls as its limit allows have begun */
-/* Is it a request whose requester no longer waits? Then it is counted. */
+/* Is it a request whose requester no longer waits, or that evb_overload_skips()? Then it is
+ * counted. */
 bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event);
 /* Its backlog, including the events that the loop has taken from it and not started. Loop only. */
 int64_t evb_sub_unstarted(evbus_sub *sub);

@@ -426,16 +426,25 @@ static bool next_step(evbus_sub *sub, struct step *step)
 /* A request that waited here for longer than its asker does is nobody's. */
 bool evb_sub_is_expired(evbus_sub *sub, const evbus_event *event)
 {
-    if (!event->exchange || evb_event_time_left_ms(event) != 0)
+    if (!event->exchange ||
+        (evb_event_time_left_ms(event) != 0 && !evb_overload_skips(sub->overload, event)))
         return false;
     evb_count(sub->metrics, EVB_COUNT_late_requests, 1);
+    return true;
+}
+
+static EVB_NOINLINE bool start_request(evbus_sub *sub, const evbus_event *event)
+{
+    if (evb_sub_is_expired(sub, event))
+        return false;
+    evb_overload_note_start(&sub->overload, event);
     return true;
 }
 
 /* Stages have to settle an expired request, so evb_call_begin() drops it for them. */
 static inline bool is_dropped(evbus_sub *sub, const evbus_event *event)
 {
-    return !sub->guarded && evb_sub_is_expired(sub, event);
+    return event->exchange && !sub->guarded && !start_request(sub, event);
 }
 
 /* Stops as soon as sockets and timers have waited too long, and keeps the rest for the next turn:

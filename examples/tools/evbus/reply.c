@@ -80,20 +80,24 @@ int reply_event(const struct cli *cli, evbus *bus, const struct reply *reply, ev
                  evbus_event_type(event), id);
         return 0;
     }
-    if (exec_answer(reply->command, event, end_ms, &answer) != 0) {
+    int64_t kill_ms = end_ms < 0 ? -1 : end_ms + 1; /* rounding must not make it early */
+    if (exec_answer(reply->command, event, kill_ms, &answer) != 0) {
         evbus_reply_error(bus, event, "the responder could not start its command");
         return -1;
     }
     if (!cli->quiet || answer.status != 0)
         fputs(answer.err, stderr);
     int rc = -1;
-    if (answer.late)
+    if (answer.late) {
         cli_error("the command was killed, because the request's deadline has passed (request %s)",
                   id);
-    else if (signals_end() && answer.status != 0)
+        /* It is never sent, but a late reply is how the bus notices an overload. */
+        evbus_reply_error(bus, event, "the command was killed at the deadline");
+    } else if (signals_end() && answer.status != 0) {
         rc = evbus_reply_error(bus, event, "the responder has shut down") == 0 ? 0 : -1;
-    else
+    } else {
         rc = answer_with(bus, reply, event, &answer);
+    }
     exec_answer_free(&answer);
     return rc;
 }

@@ -71,7 +71,7 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
     }
     call->redelivered = true;
     if (call->is_expired) /* otherwise another thread may be settling the job */
-        hold->is_expired = true;
+        hold->base.is_expired = true;
     if (result->answer != EVB_ANSWER_NONE) {
         call->error = hold->base.door->answer(call->event, result);
     } else if (hold->entry.times > 1) { /* other takeovers may be waiting for this job */

@@ -193,7 +193,7 @@ static int state_after(const struct evb_hold *hold, const struct evb_result *res
         return result->permanent ? REJECTED : FAILED;
     if (result->answer == EVB_ANSWER_NOT_CALLED)
         return result->delay_ms > 0 ? POSTPONED : RETURNED;
-    return hold->is_expired ? DISCARDED : HANDLED;
+    return hold->base.is_expired ? DISCARDED : HANDLED;
 }
 
 static int conclude(evbus_event *event, const struct evb_result *result)

@@ -27,7 +27,6 @@ struct evb_hold {
     struct evb_input *input; /* ref; set before the member gets it; else NULL */
     evbus_sub *sub; /* ref, until the thread that ends the delivery has counted it; or NULL */
     const char *group_name; /* borrowed from `sub` */
-    bool is_expired;        /* a request that is acknowledged without a handler call */
 
     atomic_int refs;  /* the event, the loop's list; what is on its way is the list's */
     atomic_int state; /* see group_hand.c */

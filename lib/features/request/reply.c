@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "bus/publish.h"
 #include "features/request/request.h"
+#include "local/sub.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -168,9 +169,20 @@ static void note_answer(struct evbus *bus, const evbus_event *request)
     atomic_store(&request->exchange->answered, true);
 }
 
+static void measure_run(struct evbus *bus, const evbus_event *request, bool is_late)
+{
+    const struct evb_handling *call = evb_thread_known ? evb_thread_known->handling : NULL;
+    if (evb_overload_note_reply(request, is_late, call && call->event == request))
+        evb_log(&bus->log, EVBUS_LOG_WARNING,
+                "a responder to %s is overloaded, and skips waiting requests that cannot finish "
+                "in time (late_requests): add responders or workers, or send fewer requests and "
+                "retries",
+                request->type.ptr);
+}
+
 /* Answers are sent to no other channels than those of askers, whatever a request wants: what this
  * bus may publish is no business of whoever sent it. */
-static int check_request(const struct evbus *bus, const evbus_event *request, int64_t *left_ms)
+static int check_request(struct evbus *bus, const evbus_event *request, int64_t *left_ms)
 {
     int rc = check_bus(bus);
     if (rc != 0)
@@ -187,6 +199,7 @@ static int check_request(const struct evbus *bus, const evbus_event *request, in
             EVBUS_EINVAL, "the request wants its answer on the channel %s: answers go to %.*s...",
             channel, (int)(strlen(bus->partition->inbox) - EVB_NODE_LENGTH), bus->partition->inbox);
     *left_ms = evb_event_time_left_ms(request);
+    measure_run(bus, request, *left_ms == 0);
     return *left_ms > 0 ? 0 : evb_fail(EVBUS_ETIMEDOUT, "the request's deadline has passed");
 }
 
