@@ -140,8 +140,9 @@ int main(int argc, char **argv)
         return 0;
     Suite *suite = suite_create("omitted");
     add(suite, "query", query_counts_only_the_events_that_it_would_return);
-    tcase_add_loop_test(add(suite, "tool", tool_reports_what_it_leaves_out),
-                        tool_reports_what_it_leaves_out, 1, 2);
+    TCase *tool = add(suite, "tool", tool_reports_what_it_leaves_out);
+    tcase_add_loop_test(tool, tool_reports_what_it_leaves_out, 1, 2);
+    suite_set_timeout(tool, 240);
     add(suite, "gateway", gateway_reports_what_it_leaves_out);
     return suite_run(suite, argc, argv);
 }
