@@ -345,7 +345,7 @@ static const char *wants(struct evb_buf *patterns, void *user)
     return replay->part->prefix;
 }
 
-static const struct evb_reader_hooks reader_hooks = {on_entry, on_held, room, on_lost,
+static const struct evb_reader_hooks reader_hooks = {on_entry, on_held, room,  on_lost,
                                                      on_live,  give_up, wants, evb_behind_on_page};
 
 static void stop_reading(struct evb_progress *progress)

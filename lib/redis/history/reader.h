@@ -85,7 +85,7 @@ struct evb_reader {
     int64_t budget;           /* bytes that may be in flight; 0: not chosen yet */
     struct evb_sent sent;     /* of the last request outside the pipeline */
     struct evb_pipeline pipeline;
-    struct evb_laps laps; /* outlast a connection; the owner resets them */
+    struct evb_laps laps;    /* outlast a connection; the owner resets them */
     struct evb_timer spacer; /* for the next pipelined request; initialized on demand */
     enum evb_reader_stage stage;
     struct evb_step steps[EVB_STEPS]; /* to begin at, the newest first */

@@ -173,7 +173,7 @@ static void on_paged(bool has_lap_ended, void *user)
 }
 
 static const struct evb_reader_hooks reader_hooks = {on_entry, on_held,   page_room, on_lost,
-                                                     on_live,  on_failed, wants, on_paged};
+                                                     on_live,  on_failed, wants,     on_paged};
 
 void evb_recovery_init(struct evb_recovery *recovery, struct evb_stream *stream,
                        struct evb_asks *asks, const struct evb_recovery_settings *settings,

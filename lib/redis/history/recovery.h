@@ -74,8 +74,8 @@ struct evb_recovery {
     /* Reading time before the last disconnection. It counts towards the limit of an outrun
      * recovery, because the full link may break each connection sooner than that. */
     int64_t spent_ms;
-    unsigned proofs;    /* fences that came back while all was heard live */
-    unsigned gaps;      /* counts up whenever it finds a loss or skips entries */
+    unsigned proofs; /* fences that came back while all was heard live */
+    unsigned gaps;   /* counts up whenever it finds a loss or skips entries */
 };
 
 void evb_recovery_init(struct evb_recovery *recovery, struct evb_stream *stream,

@@ -95,8 +95,9 @@ static const char *reader_wants(struct evb_buf *patterns, void *user)
     return "p:";
 }
 
-static const struct evb_reader_hooks reader_hooks = {
-    reader_entry, reader_held, reader_room, reader_lost, reader_live, reader_failed, reader_wants, NULL};
+static const struct evb_reader_hooks reader_hooks = {reader_entry, reader_held, reader_room,
+                                                     reader_lost,  reader_live, reader_failed,
+                                                     reader_wants, NULL};
 
 static void begin(void)
 {
