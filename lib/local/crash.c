@@ -24,7 +24,8 @@ unsigned evb_crash_count_notes(const evbus_sub *sub)
 
 void evb_crash_begin_job(struct evb_input *job)
 {
-    atomic_store_explicit(&job->crash_notes, evb_crash_count_notes(job->sub), memory_order_relaxed);
+    if (job)
+        atomic_store(&job->crash_notes, evb_crash_count_notes(job->sub));
     atomic_fetch_add(&running_jobs, 1);
 }
 

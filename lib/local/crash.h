@@ -12,8 +12,8 @@
 /* The number of calls on the subscription's bus so far. An event records it when it starts. */
 unsigned evb_crash_count_notes(const evbus_sub *sub);
 
-void evb_crash_begin_job(struct evb_input *job);
-void evb_crash_end_job(void); /* once for each job that has begun */
+void evb_crash_begin_job(struct evb_input *job); /* `job` may be NULL */
+void evb_crash_end_job(void);                    /* once for each job that has begun */
 /* The result for a running job that the bus gives up. A blamed job fails if no other job of the
  * process is running; otherwise it is returned with `is_suspect`. */
 struct evb_result evb_crash_give_up_job(struct evb_input *job);

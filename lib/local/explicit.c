@@ -8,6 +8,7 @@
 #include "base/fork.h"
 #include "base/log.h"
 #include "local/call.h"
+#include "local/crash.h"
 
 enum { SPIN_RELEASES = 1000, SPIN_MS = 10000, SPIN_WARNING_MS = 60000 };
 
@@ -20,6 +21,7 @@ struct flight {
     struct evb_lane_item *item;      /* borrowed from the lanes, until the call ends */
     int64_t began_us;                /* monotonic; 0: its duration is not measured */
     const struct evb_tracer *tracer; /* borrowed; NULL: it is not traced */
+    unsigned crash_notes;            /* when it began */
 
     /* under the subscription's lock */
     struct evb_node node; /* in `in_flight`; the thread that removes it ends the call */
@@ -133,6 +135,16 @@ static void report_outcome(const struct flight *flight, const char *reason)
                           evb_clock_mono_us() - flight->began_us);
 }
 
+/* After a crash, bindings return the events that they have only read ahead. */
+static void track_unfinished(const struct flight *flight, const struct evb_result *result)
+{
+    evbus_sub *sub = flight->call.sub;
+    bool is_returned_by_program =
+        result->answer == EVB_ANSWER_NOT_CALLED && !flight->abandoned && !result->reason;
+    if (!is_returned_by_program || flight->crash_notes == evb_crash_count_notes(sub))
+        evb_crash_track_event(sub, flight->call.event, flight->crash_notes);
+}
+
 /* Ends the call of a flight that is in no list. Returns the error of a stage that has not accepted
  * the result. */
 static int land(struct flight *flight, const struct evb_result *result)
@@ -140,6 +152,8 @@ static int land(struct flight *flight, const struct evb_result *result)
     struct evb_call *call = &flight->call;
     atomic_int *count = count_of(flight);
     bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
+    if (result->answer != EVB_ANSWER_HANDLED)
+        track_unfinished(flight, result);
     if (returned && atomic_load(&explicit_of(call->sub)->flights->closing))
         evb_sub_end(call->sub);
     if (returned && evb_event_time_left_ms(call->event) == 0)
@@ -282,6 +296,7 @@ static bool start(evbus_sub *sub, struct evb_lane_item *item, struct evb_thread 
                                              .attempt = evbus_event_attempt(item->event),
                                              .repeats = inner && atomic_load(&inner->repeats)};
     flight->item = item;
+    flight->crash_notes = evb_crash_count_notes(sub);
     atomic_fetch_add(count_of(flight), 1);
     watch(flight, thread);
     evbus_event *own = evb_event_alias(flight->call.view ? flight->call.view : item->event);
@@ -379,7 +394,10 @@ void evb_explicit_abandon(evbus_sub *sub)
     struct flight flight;
     evb_sub_end(sub);
     while (take_flight(sub, &flight)) {
-        land(&flight, &(struct evb_result){.answer = EVB_ANSWER_NOT_CALLED});
+        struct evb_result result = {.answer = EVB_ANSWER_NOT_CALLED};
+        if (sub->source == EVB_SOURCE_GROUP)
+            result = evb_crash_give_up_job(flight.call.event->input);
+        land(&flight, &result);
         evb_flights_leave(explicit_of(sub)->flights);
     }
 }

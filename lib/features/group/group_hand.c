@@ -6,6 +6,7 @@
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/json.h"
+#include "local/crash.h"
 #include "local/follow_up.h"
 #include "local/shortage.h"
 #include <stdio.h>
@@ -81,6 +82,8 @@ static bool end(struct evb_hold *hold, int from, int to, const evbus_event *even
 {
     if (!moves(hold, from, to))
         return false;
+    if (from == BEGUN)
+        evb_crash_end_job();
     evb_input_close(hold->input);
     if (outcome_of[to] != EVB_ANSWER_FAILED) {
         atomic_store(&hold->base.retry_by_ms, EVB_RETRY_IN_TIME);
@@ -169,6 +172,7 @@ static bool begin(struct evb_delivery *delivery)
     struct evb_hold *hold = hold_of(delivery);
     if (evb_hold_has_lapsed(hold) || !moves(hold, WAITING, BEGUN))
         return false;
+    evb_crash_begin_job(hold->input);
     if (hold->timeout_ms)
         atomic_store(&hold->deadline_ms, evb_clock_mono_ms() + hold->timeout_ms);
     return true;

@@ -237,10 +237,20 @@ static bool keeps_place(const struct evb_group *group, const struct evb_hold *ho
     return hold->entry.times == 1 && !hold->entry.key[0] && !evb_group_has_live_member(group);
 }
 
+/* As if the process had been killed: the takeover counts the crash. */
+static void leave_pending(struct evb_group *group, struct evb_hold *hold)
+{
+    leave_member(hold);
+    let_go(hold);
+    evb_group_send_soon(group->all);
+}
+
 void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold, enum evb_group_back how)
 {
-    if (how == EVB_BACK_UNBEGUN && hold->input && atomic_load(&hold->input->is_suspect))
-        how = EVB_BACK_INHERITED;
+    if (hold->input && atomic_load(&hold->input->is_suspect)) {
+        leave_pending(group, hold);
+        return;
+    }
     if (how == EVB_BACK_UNBEGUN && keeps_place(group, hold))
         how = EVB_BACK_LEFT;
     leave_member(hold);
