@@ -23,6 +23,9 @@ const (
 // ten while a handler runs whose event cannot be redelivered. It waits at most 15 seconds in all, and one
 // more to clean up. When it gives up, it cancels the context of the handlers that still run, and its error
 // says what it was waiting for.
+//
+// If a panic runs Close as a deferred call, the events that stay unfinished count as after a crash: see
+// "man 3 evbus_note_crash".
 func (b *Bus) Close() error {
 	return b.close(func() error {
 		start := time.Now()
@@ -43,6 +46,9 @@ func (b *Bus) CloseWithin(timeout time.Duration) error {
 func (b *Bus) close(shutDown func() error) (err error) {
 	b.closeOnce.Do(func() {
 		runtime.SetFinalizer(b, nil)
+		if isPanicking() {
+			b.noteCrash()
+		}
 		b.mu.Lock()
 		close(b.closing)
 		b.mu.Unlock()

@@ -205,6 +205,10 @@ func (c *consumer) call(event *Event) {
 	var traced func(error)
 	defer func() {
 		if err == errGoexit && c.hasCheckpoint && !c.options.has("retries") { // a panic goes on
+			if isPanicking() { // an event that is returned after the note would not count
+				_ = same.Return()
+				c.bus.noteCrash()
+			}
 			c.stop()
 			_ = same.Return()
 			return

@@ -7,6 +7,7 @@ use crate::subscription::{free, handle, Kept, Outcome, Subscription};
 use evbus_sys as sys;
 use std::ptr::{self, NonNull};
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 /// A bus. Clones are the same bus; when the last one is dropped, it ends at once. Call
@@ -23,6 +24,15 @@ unsafe impl Sync for Handle {}
 impl Drop for Handle {
     fn drop(&mut self) {
         unsafe { sys::evbus_free(self.0.as_ptr()) }
+    }
+}
+
+impl Handle {
+    /// A panic of the main thread ends the program, but its unwinding first ends the subscriptions.
+    pub(crate) fn note_crash_if_dying(&self) {
+        if thread::panicking() && thread::current().name() == Some("main") {
+            unsafe { sys::evbus_note_crash(self.0.as_ptr()) };
+        }
     }
 }
 
@@ -122,7 +132,8 @@ impl Bus {
 
     pub fn queue(&self, options: &str) -> Result<Queue> {
         let options = c(options)?;
-        made(unsafe { sys::evbus_queue_open(self.raw(), options.as_ptr()) }).map(Queue::new)
+        made(unsafe { sys::evbus_queue_open(self.raw(), options.as_ptr()) })
+            .map(|raw| Queue::new(raw, Arc::downgrade(&self.0)))
     }
 
     /// Waits for the reply. Inside a handler, only with `deliver=workers`.
@@ -191,6 +202,7 @@ impl Bus {
 
     /// Sends and handles what waits, then ends the bus and its subscriptions.
     pub fn close(&self, timeout: Duration) -> Result<()> {
+        self.0.note_crash_if_dying();
         check(unsafe { sys::evbus_close(self.raw(), ms(timeout)) }).map(drop)
     }
 

@@ -1,4 +1,5 @@
 //! Queues: the program takes events when it is ready.
+use crate::bus::Handle;
 use crate::error::{c, check, made, ms, view, Result};
 use crate::event::Event;
 use crate::subscription::Subscription;
@@ -30,6 +31,7 @@ const END_CHECK_MS: c_int = 500;
 /// ```
 pub struct Queue {
     raw: NonNull<sys::evbus_queue>,
+    bus: Weak<Handle>,
     /// How often a loop has seen the last subscription end.
     ends: AtomicUsize,
 }
@@ -39,8 +41,8 @@ unsafe impl Send for Queue {}
 unsafe impl Sync for Queue {}
 
 impl Queue {
-    pub(crate) fn new(raw: NonNull<sys::evbus_queue>) -> Queue {
-        Queue { raw, ends: AtomicUsize::new(0) }
+    pub(crate) fn new(raw: NonNull<sys::evbus_queue>, bus: Weak<Handle>) -> Queue {
+        Queue { raw, bus, ends: AtomicUsize::new(0) }
     }
 
     pub fn raw(&self) -> *mut sys::evbus_queue {
@@ -52,7 +54,7 @@ impl Queue {
         made(unsafe {
             sys::evbus_queue_subscribe(self.raw(), pattern.as_ptr(), options.as_ptr(), 0)
         })
-        .map(|sub| Subscription::new(sub, Weak::new()))
+        .map(|sub| Subscription::new(sub, self.bus.clone()))
     }
 
     /// `None` if there was no event in time. [`Duration::MAX`] has no limit.
@@ -81,6 +83,9 @@ impl Queue {
 
 impl Drop for Queue {
     fn drop(&mut self) {
+        if let Some(bus) = self.bus.upgrade() {
+            bus.note_crash_if_dying();
+        }
         unsafe { sys::evbus_queue_free(self.raw()) }
     }
 }

@@ -62,7 +62,6 @@ impl<T: Outcome, E> Outcome for std::result::Result<T, E> {
 #[must_use = "a subscription ends when it is dropped"]
 pub struct Subscription {
     raw: NonNull<sys::evbus_sub>,
-    /// Empty for a queue's subscription, which has no handler.
     bus: Weak<Handle>,
 }
 
@@ -98,7 +97,10 @@ impl Drop for Subscription {
     fn drop(&mut self) {
         // The handler may own the last clone of the bus. The library drops the handler in a
         // callback, where freeing the bus would discard the results of its last jobs.
-        let _bus = self.bus.upgrade();
+        let bus = self.bus.upgrade();
+        if let Some(bus) = &bus {
+            bus.note_crash_if_dying();
+        }
         unsafe { sys::evbus_unsubscribe(self.raw()) };
     }
 }
