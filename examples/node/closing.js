@@ -4,7 +4,6 @@ const { performance } = require('node:perf_hooks');
 const { clearTimeout, setImmediate, setTimeout } = require('node:timers');
 const { ERROR } = require('./log.js');
 const { C, check, ECLOSED, ETIMEDOUT, EvbusError, lastError, timedOut } = require('./native.js');
-const { buses } = require('./owned.js');
 const { LONGEST } = require('./times.js');
 
 /** After the deadline: how long Redis has to take the returned events and the checkpoints, in milliseconds. */
@@ -15,6 +14,16 @@ const EXIT_TIMEOUT = 5000;
 
 /** The exit statuses that are no crash. Frameworks such as Next.js exit with 130 at SIGINT and 143 at SIGTERM. */
 const STOPS = [0, 130, 143];
+
+/** @param {number | string | null | undefined} code an exit status */
+const isFailure = (code) => !STOPS.includes(Number(code ?? 0));
+
+/** The listeners of 'uncaughtException' are running. A program that continues afterwards has survived it. */
+let isHandlingException = false;
+process.on('uncaughtExceptionMonitor', () => {
+  isHandlingException = true;
+  setImmediate(() => (isHandlingException = false));
+});
 
 /**
  * Whether a promise is fulfilled before a time.
@@ -38,6 +47,9 @@ function isDoneBy(promise, end) {
  */
 async function closeBus(bus, answers, subscriptions, timeout) {
   const end = performance.now() + timeout;
+  const isCrash = isHandlingException || isFailure(process.exitCode);
+  if (isCrash) C.evbus_note_crash(bus);
+
   // These end first, because a handler that has called ack() no longer counts as work in progress for the
   // library, and may still want to publish.
   const kept = [...subscriptions].filter(({ isKept }) => isKept);
@@ -55,7 +67,11 @@ async function closeBus(bus, answers, subscriptions, timeout) {
   if (inTime && (await isDoneBy(Promise.all([closed, ...ends]), end))) return;
 
   if ([...subscriptions].some(({ isBusy }) => isBusy)) {
-    for (const subscription of subscriptions) subscription.abandon();
+    for (const subscription of subscriptions) subscription.close(); // returns the events that were only read ahead
+    for (const subscription of subscriptions) {
+      if (isCrash) subscription.crash();
+      else subscription.abandon();
+    }
     await isDoneBy(closed, performance.now() + GRACE);
     throw new EvbusError(ETIMEDOUT, 'a handler was still running when the bus was closed');
   }
@@ -76,34 +92,31 @@ async function closeBus(bus, answers, subscriptions, timeout) {
 const atExit = new Map();
 
 /**
- * @param {OpenBus} bus
- * @param {string} [failure] the running events have failed for this reason; otherwise they are returned
+ * The library decides what the started events count as. A sole one fails here, so that it gets the exit status as its
+ * reason, and an attempt is used also with a claim.
+ * @param {InstanceType<typeof import('./subscription.js').Subscription>[]} subscriptions of all buses
+ * @param {number} code
  */
-function closeNow({ handle, subscriptions, log }, failure) {
-  for (const subscription of subscriptions) subscription.abandon(failure);
-  if (C.evbus_close(handle, EXIT_TIMEOUT) !== 0) log(ERROR, `the process ends: ${lastError()}`);
+function crashAll(subscriptions, code) {
+  for (const { handle } of atExit.values()) C.evbus_note_crash(handle);
+  for (const subscription of subscriptions) subscription.close(); // returns the events that were only read ahead
+
+  const suspects = subscriptions.reduce((sum, { attemptsRunning }) => sum + attemptsRunning, 0);
+  for (const subscription of subscriptions) {
+    if (suspects === 1 && subscription.attemptsRunning === 1)
+      subscription.abandon(`the process exited with status ${code}`);
+    else subscription.crash();
+  }
 }
 
-/**
- * Sends what waits, and leaves the running jobs pending. Closing the bus would return them.
- * @param {OpenBus} bus
- */
-function crash({ handle, subscriptions, log }) {
-  for (const subscription of subscriptions) subscription.crash();
-  if (C.evbus_flush(handle, EXIT_TIMEOUT) < 0) log(ERROR, `the process ends: ${lastError()}`);
-  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, GRACE);
-  buses.releaseFirst(handle); // freeing a queue of an open bus would return them too
-}
-
-// No handler can finish any more. After a crash, a sole running event has failed. Among several, the cause is
-// unknown, and the group finds it when it takes them over.
+// No handler can finish any more.
 process.on('exit', (code) => {
   const all = [...atExit.values()].flatMap(({ subscriptions }) => [...subscriptions]);
-  const isCrash = !STOPS.includes(Number(code ?? 0));
-  const suspects = isCrash ? all.reduce((sum, { attemptsRunning }) => sum + attemptsRunning, 0) : 0;
+  if (isFailure(code)) crashAll(all, code);
+
   for (const bus of atExit.values()) {
-    if (suspects > 1 && [...bus.subscriptions].some(({ hasRunningJobs }) => hasRunningJobs)) crash(bus);
-    else closeNow(bus, suspects === 1 ? `the process exited with status ${code}` : undefined);
+    for (const subscription of bus.subscriptions) subscription.abandon();
+    if (C.evbus_close(bus.handle, EXIT_TIMEOUT) !== 0) bus.log(ERROR, `the process ends: ${lastError()}`);
     bus.hasExited = true;
     bus.answers.drain();
   }

@@ -43,15 +43,6 @@ function owned(opener, releaser) {
       if (onDone) releaseAsync(handle, onDone);
       else release(handle);
     },
-
-    /**
-     * When the thread ends, this handle is released before all that are open now.
-     * @param {bigint} handle
-     */
-    releaseFirst(handle) {
-      removeHook(env, hook, handle);
-      addHook(env, hook, handle);
-    },
   };
 }
 

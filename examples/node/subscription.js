@@ -229,20 +229,12 @@ class Subscription {
     return [...this.#deliveries].filter((one) => one.isStarted && !one.isCompletedByProgram).length;
   }
 
-  get hasRunningJobs() {
-    return this.#options.isGroup && this.attemptsRunning > 0;
-  }
-
-  /** Like abandon(), but running jobs get no result, as if the process had been killed. */
+  /** Like abandon(), after evbus_note_crash(): freeing the queue first lets the library judge the started events. */
   crash() {
-    if (!this.hasRunningJobs) return this.abandon();
     this.close();
+    this.#free();
+    for (const delivery of this.#deliveries) this.#deliveries.giveUp(delivery);
     this.#deliveries.flush();
-    for (const delivery of this.#deliveries) {
-      delivery.isRevoked = true;
-      delivery.handle = null; // a handler that the abort ends must not return it
-      delivery.abort(new DOMException('the process exited with an error', 'AbortError'));
-    }
   }
 
   [Symbol.asyncIterator]() {

@@ -18,6 +18,7 @@ from typing import Callable, List, Optional, Set
 from ._answer import SLICE, as_none, ask, in_handler, patient, timed_out
 from ._arguments import INT_MAX, Seconds, as_timeout, log
 from ._callbacks import POLL, abandon, drain
+from ._crash import is_crashing
 from ._handler import Callback
 from ._lib import LOG_FN, BusHandle, Error, Timeout, api, lib
 from ._signals import uninterrupted
@@ -278,6 +279,8 @@ def _close_all() -> None:
     start = time.monotonic()
     buses = [bus for bus in list(_open) if bus.value and bus.pid == os.getpid() and not bus.has_ended]
     try:
+        for bus in buses if is_crashing() else []:
+            api.evbus_note_crash(bus)
         for bus in buses:
             _finish(bus, start)
         _wait_for_dropped(max([start] + [end for end, _ in list(BusHandle.being_freed.values())]))
