@@ -12,7 +12,7 @@
 
 enum { SPIN_RELEASES = 1000, SPIN_MS = 10000, SPIN_WARNING_MS = 60000 };
 
-static const char released_reason[] = "the program released it without completing it";
+static const char released_reason[] = EVB_RELEASED_REASON;
 
 /* One event in flight. The program gets its own alias of the event, which owns this struct. */
 struct flight {
