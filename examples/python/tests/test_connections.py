@@ -5,6 +5,7 @@ import os
 import socket
 import sqlite3
 import sys
+import sysconfig
 import tempfile
 import threading
 import unittest
@@ -17,6 +18,8 @@ from unittest import mock
 import evbus
 from evbus import _connections
 from evbus._connections import FUTILE_LIMIT
+
+HAS_GENERATIONS = not sysconfig.get_config_var("Py_GIL_DISABLED")  # otherwise any collection frees all garbage
 
 
 class Cycle:
@@ -216,8 +219,10 @@ class Databases(Calls):
             counts.append(len(live))
             return Cycle(database)
 
-        self.assertEqual(self.store(connect, 200, concurrency=8), 0)
-        self.assertLessEqual(max(counts), 8)
+        collections = self.store(connect, 200, concurrency=8)
+        if HAS_GENERATIONS:  # without the GIL, releasing a connection can lag behind its call
+            self.assertEqual(collections, 0)
+            self.assertLessEqual(max(counts), 8)
         self.assertEqual(live, set())
 
     def test_an_unfinished_select_keeps_no_lock(self) -> None:
@@ -232,7 +237,7 @@ class Databases(Calls):
             return garbage.content.connection
 
         self.assertEqual(self.store(lambda: Cycle(select())), 0 if sys.version_info >= (3, 10) else 5)
-        self.assertEqual(self.store(forget_cursor), 5)
+        self.assertEqual(self.store(forget_cursor), 5 if HAS_GENERATIONS else 0)
 
     def test_a_transaction_or_a_failure_is_followed_by_a_collection(self) -> None:
         def begin() -> sqlite3.Connection:
@@ -240,8 +245,8 @@ class Databases(Calls):
             database.execute("begin exclusive")
             return database
 
-        self.assertEqual(self.store(lambda: Cycle(begin())), 5)
-        self.assertEqual(self.store(lambda: Cycle(self.lock()), fails=True, concurrency=1), 5)
+        self.assertEqual(self.store(lambda: Cycle(begin())), 5 if HAS_GENERATIONS else 0)
+        self.assertEqual(self.store(lambda: Cycle(self.lock()), fails=True, concurrency=1), 5 if HAS_GENERATIONS else 0)
         self.store(lambda: Wrapper(begin()))
 
     def test_a_shared_connection_is_not_closed(self) -> None:
