@@ -131,7 +131,7 @@ def later():
     bus.publish("n")
 """,
             "",
-            "at exit: .*1 unconfirmed event",
+            "1 event was dropped unsent",
         )
 
     def test_an_exit_hook_can_import_the_package(self) -> None:
