@@ -102,9 +102,11 @@ void evb_absence_end(struct evb_partition *part, const struct evb_topic *topic)
     /* The bus has not seen the events of the absence, so one that is resent would seem new. */
     evb_seen_lost(&part->seen, EVB_SEEN_KEPT, evb_clock_mono_ms());
     via->left &= ~evb_partition_bit(part);
-    if (!via->left)
+    if (!via->left) {
+        part->bus->absences--;
         EVB_LIST_EACH(&via->entries, node)
             evb_entry_set_absence(entry_of(node), EVB_ENTRY_PRESENT);
+    }
 
     EVB_LIST_EACH(&via->entries, node)
         report_unstored(part, via, entry_of(node)->pattern);

@@ -28,16 +28,6 @@ static bool may_have(const struct evbus *bus, const evbus_sub *sub, const evbus_
     return evb_interest_is_live(sub->entry->via, part) && (int64_t)event->position.ms >= since_ms;
 }
 
-/* Messages that were on their way when the bus left a channel may be older than a subscription that
- * has joined it since. The channel's other subscriptions read them from the history. */
-static bool has_left(const struct evbus *bus, const evbus_sub *sub, const evbus_event *event)
-{
-    const struct evb_via *via = sub->entry->via;
-    return via && via->left &&
-           evb_interest_is_left(
-               via, evb_partition_of(bus->partition, event->type.ptr, event->type.length));
-}
-
 static bool is_for(const struct evbus *bus, const evbus_sub *sub, const evbus_event *event,
                    unsigned how, const struct evb_via *only)
 {
@@ -50,8 +40,6 @@ static bool deliver_special(const struct evbus *bus, evbus_sub *sub, evbus_event
                             unsigned how, const struct evb_via *only, struct evb_thread *thread)
 {
     if (!is_for(bus, sub, event, how, only))
-        return false;
-    if (how & EVB_POSITIONED && has_left(bus, sub, event))
         return false;
     if (how & EVB_POSITIONED && sub->take)
         return sub->take(sub, event, how, thread);

@@ -41,6 +41,7 @@ static bool want(struct evbus *bus, const struct evb_via *via, bool wanted)
 
 void evb_interest_leave(struct evb_via *via, struct evb_partition *part)
 {
+    part->bus->absences += !via->left;
     via->left |= evb_partition_bit(part);
     want_in(part, via, false);
 }
@@ -159,6 +160,7 @@ static void leave(struct evbus *bus, struct evb_entry *entry)
     evb_entry_unref(entry);
     if (!evb_list_empty(&via->entries))
         return;
+    bus->absences -= via->left != 0;
     want(bus, via, false);
     evb_map_remove(map_of(bus, via->pattern), via->name, via->length);
     evb_free(via);

@@ -401,6 +401,15 @@ static bool is_further_copy(struct evbus *bus, const struct evb_reply *channel,
     return is_copy;
 }
 
+/* A stored event that was on its way when the bus left its channel may be older than a subscription
+ * that has joined since. The channel's other subscriptions read it from the history. */
+static bool is_from_left_channel(struct evb_partition *part, const struct evb_reply *name,
+                                 bool is_pattern)
+{
+    return part->bus->absences > 0 &&
+           evb_interest_is_left(evb_interest_of(part, name->text, name->length, is_pattern), part);
+}
+
 /* Returns whether to pass the event to deliver_once(). Sets *only if this copy is restricted to the
  * subscribers of one Redis channel or pattern. */
 static bool accept_live(struct evb_partition *part, evbus_event *event,
@@ -424,7 +433,8 @@ static bool accept_live(struct evb_partition *part, evbus_event *event,
         part->heard_unkept = part->heard_unkept || !(self || event->exchange);
     } else {
         evb_receipts_add(&part->receipts, event->position, evb_seen_print(event));
-        if (evb_recovery_takes(&part->redis.recovery, event))
+        if (is_from_left_channel(part, name, pattern != NULL) ||
+            evb_recovery_takes(&part->redis.recovery, event))
             return false;
     }
     if (event->seq)

@@ -9,9 +9,8 @@
 #include "harness/recorder.h"
 #include "harness/soon.h"
 #include "harness/until.h"
-#include <limits.h>
 
-enum { STORED = 2000, BURST = 300, PAGE_BYTES = 2000, SUBS_MOST = 4 };
+enum { STORED = 2000, BURST = 300, PAGE_EVENTS = 8, SUBS_MOST = 4 };
 
 #define RUN_UNTIL(condition)                                                                       \
     for (struct wait soon = wait_for(SOON); step(), !(condition);)                                 \
@@ -37,27 +36,43 @@ static struct evb_reader *reader_of(const struct subscriber *subscriber)
     return &evb_replay_in(subscriber->sub, busy_partition())->reader;
 }
 
-static void throttle(struct evb_reader *reader)
+static const struct evb_reader_hooks *replay_hooks, *recovery_hooks;
+
+static int64_t limit_room(int64_t room)
 {
-    reader->budget = PAGE_BYTES;
-    reader->pipeline.rest = INT_MAX;
+    return is_throttled && room > PAGE_EVENTS ? PAGE_EVENTS : room;
 }
 
-static void throttle_all(void)
+static int64_t replay_room(void *replay)
 {
-    if (!is_throttled)
-        return;
-    throttle(&busy_partition()->redis.recovery.reader);
-    evb_redis_reads(&busy_partition()->redis)->budget = PAGE_BYTES;
-    for (int i = 0; i < subscriber_count; i++)
-        if (subscribers[i].sub && evb_replay_of(subscribers[i].sub))
-            throttle(reader_of(&subscribers[i]));
+    return limit_room(replay_hooks->room(replay));
 }
 
+static int64_t recovery_room(void *recovery)
+{
+    return limit_room(recovery_hooks->room(recovery));
+}
+
+static void throttle_replay(struct evb_reader *reader)
+{
+    static struct evb_reader_hooks hooks;
+    hooks = *(replay_hooks = reader->hooks);
+    hooks.room = replay_room;
+    reader->hooks = &hooks;
+}
+
+static void throttle_recovery(struct evb_reader *reader)
+{
+    static struct evb_reader_hooks hooks;
+    hooks = *(recovery_hooks = reader->hooks);
+    hooks.room = recovery_room;
+    reader->hooks = &hooks;
+}
+
+/* One iteration, so that a reader advances by at most a page. */
 static void step(void)
 {
-    throttle_all();
-    event_base_loop(base, EVLOOP_NONBLOCK);
+    event_base_loop(base, EVLOOP_NONBLOCK | EVLOOP_ONCE);
 }
 
 static void publish(int count)
@@ -69,7 +84,6 @@ static void publish(int count)
 
 static int record(evbus_sub *sub, evbus_event *event, void *got)
 {
-    throttle_all();
     if (publish_after && event_number(event) == publish_after) {
         must(publish_numbered(publisher, "t.a", 0, ++sent) > 0);
         EXPECT_SOON(evbus_stat(publisher, "published_redis") == sent);
@@ -106,6 +120,7 @@ static void open_at(const char *url, const char *key, const char *value)
                   "redis.ping.timeout", "30s", "lease.ttl", "60s", "close.timeout", "30s",
                   "cluster.patterns", "yes", key, value, NULL);
     must(bus != NULL);
+    throttle_recovery(&busy_partition()->redis.recovery.reader);
     await_mode(EVBUS_MODE_HYBRID);
 }
 
@@ -115,6 +130,8 @@ static struct subscriber *add(const char *pattern, const char *options)
     recorder_init(&added->got);
     added->sub = evbus_subscribe(bus, pattern, options, record, &added->got);
     must(added->sub != NULL);
+    if (evb_replay_of(added->sub))
+        throttle_replay(reader_of(added));
     return added;
 }
 
@@ -224,7 +241,7 @@ START_TEST(new_subscription_waits_for_the_return_and_gets_nothing_older)
 {
     struct subscriber *behind = start_behind("from=all");
     RUN_UNTIL(reader_of(behind)->laps.start.now_ms != 0);
-    publish(10 * BURST);
+    publish(BURST);
     reader_of(behind)->laps.verdict = EVB_LAP_OUTRUN;
     reader_of(behind)->hooks->paged(false, reader_of(behind)->user);
     ck_assert(is_left(behind));
