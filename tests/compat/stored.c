@@ -973,5 +973,7 @@ int main(int argc, char **argv)
         add(suite, "outbox_directory", outbox_directory, 2);
     if (release_is_at_least("0.13.0"))
         add_history_cases(suite);
+    if (release_is_at_least("0.14.0"))
+        add_lease_cases(suite);
     return suite_run(suite, argc, argv);
 }

@@ -1,4 +1,4 @@
-/* stored.h - what the two files of the programs stored_RELEASE share. */
+/* stored.h - what the files of the programs stored_RELEASE share. */
 #ifndef COMPAT_STORED_H
 #define COMPAT_STORED_H
 #include "compat/released/members.h"
@@ -19,5 +19,6 @@ bool reply_has(const char *command, const char *text);
 void add(Suite *suite, const char *name, const TTest *test, int count);
 
 void add_history_cases(Suite *suite); /* stored_history.c */
+void add_lease_cases(Suite *suite);   /* stored_leases.c */
 
 #endif

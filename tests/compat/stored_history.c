@@ -150,9 +150,31 @@ START_TEST(summaries_with_digests)
 }
 END_TEST
 
+/* One version writes the digests, and the other skips blocks by them. */
+START_TEST(digests)
+{
+    enum { BLOCKS = 24 };
+    struct child member;
+    setup(_i, false);
+    start(&member, first_kind, "");
+    for (int block = 1; block <= BLOCKS; block++)
+        for (int user = 0; user < 64; user++)
+            tell(&member, "publish user.%058d 1 4 0", user);
+    tell(&member, "publish rare 1 3 0");
+    finish(&member);
+
+    int scanning = count_reads_for_rare_events(first_kind);
+    ck_assert(has_digests(1) && has_digests(BLOCKS - 1));
+    ck_assert_int_lt(count_reads_for_rare_events(second_kind), scanning / 3);
+    teardown();
+}
+END_TEST
+
 void add_history_cases(Suite *suite)
 {
     add(suite, "recorded_limits", recorded_limits, 2);
     add(suite, "summaries", summaries, 2);
     add(suite, "summaries_with_digests", summaries_with_digests, 1);
+    if (release_is_at_least("0.14.0"))
+        add(suite, "digests", digests, 2);
 }

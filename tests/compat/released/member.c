@@ -29,6 +29,8 @@
  *   caused TYPE CAUSE DELAY_MS   an event with this cause id
  *   cause TAG                    the cause id of the last event
  *   skip NAME ID                 skips the event that blocks a durable subscription or leader
+ *   move KIND NAME PATTERN POSITION TO
+ *                                moves a checkpoint
  *   cost SIZE REPORT             the outbox bytes that one more event with so much data takes
  *   close                        ends the bus
  */
@@ -296,6 +298,15 @@ static void skip(const char *words)
 }
 #endif
 
+#if EVBUS_VERSION_NUMBER >= 0x000e00
+static void move(const char *words)
+{
+    char kind[16] = "", name[64] = "", pattern[64] = "", position[64] = "", to[64] = "";
+    sscanf(words, "%15s %63s %63s %63s %63s", kind, name, pattern, position, to);
+    say_result(evbus_durable_move(bus, kind, name, pattern, position, to, WAIT_MS));
+}
+#endif
+
 static void ignore_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
 {
     (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
@@ -444,6 +455,10 @@ int main(void)
 #if EVBUS_VERSION_NUMBER >= 0x000600
         else if (!strcmp(verb, "skip"))
             skip(rest);
+#endif
+#if EVBUS_VERSION_NUMBER >= 0x000e00
+        else if (!strcmp(verb, "move"))
+            move(rest);
 #endif
         else if (!strcmp(verb, "close"))
             close_bus();

@@ -62,8 +62,8 @@ MEMBER_DRIVER := $(B)/tests/compat/released/members.o $(HARNESS) $(B)/libevbus.a
 $(BESIDE_TESTS:%=$(B)/%): $(B)/beside_%: $(B)/tests/compat/released/main.o $(MEMBER_DRIVER)
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
-$(STORED_TESTS:%=$(B)/%): $(B)/stored_%: $(addprefix $(B)/tests/compat/,stored.o stored_history.o) $(MEMBER_DRIVER) \
-		$(B)/clock_ahead.so
+$(STORED_TESTS:%=$(B)/%): $(B)/stored_%: $(addprefix $(B)/tests/compat/,stored.o stored_history.o stored_leases.o) \
+		$(MEMBER_DRIVER) $(B)/clock_ahead.so
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
 JOBS_MEMBER := $(addprefix tests/compat/released/jobs_member.,c h)
