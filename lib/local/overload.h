@@ -11,7 +11,7 @@
 struct evb_overload;
 
 void evb_overload_unref(struct evb_overload *overload); /* accepts NULL */
-/* `event` has an exchange, and is next in the subscription's backlog. True: it should be skipped. */
+/* `event` has an exchange, and is next in the backlog. True: it should be skipped. */
 bool evb_overload_skips(const struct evb_overload *overload, const evbus_event *event);
 /* The program gets `event`, which has an exchange, now. Without memory, the run is not measured. */
 void evb_overload_note_start(struct evb_overload *_Atomic *state, const evbus_event *event);

@@ -6,6 +6,7 @@
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include "local/sub.h"
 #include <pthread.h>
 
 enum { RUN_US = 40000, INTERVAL_US = RUN_US / 2, REPLIES = 15, BATCH = 64 };
@@ -118,7 +119,7 @@ START_TEST(keeps_answering)
     if (kinds[_i].pulls)
         pthread_join(consumer, NULL);
     ck_assert_int_le(evbus_sub_stat(sub, "delivered"), calls);
-    ck_assert_int_le(evbus_stat(responder, "handled"), calls);
+    ck_assert_int_le(evb_sub_handled(sub), calls);
     ck_assert_int_eq(evbus_sub_stat(sub, "failed"), 0);
     if (kinds[_i].pulls) {
         evbus_unsubscribe(sub);
