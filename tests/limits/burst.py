@@ -1,5 +1,10 @@
-"""A subscriber whose handler takes 0.3 ms receives a burst of 400,000 events from another process."""
+"""A subscriber whose handler takes 0.3 ms receives a burst of 400,000 events from another process.
 
+The subscriber is suspended meanwhile, so Redis closes its connection. Its recovery then outlasts recovery.max.time.
+"""
+
+import os
+import signal
 import subprocess
 import sys
 import time
@@ -20,6 +25,16 @@ def publish() -> None:
                 bus.flush(STALL_SECONDS)
 
 
+def publish_to_suspended_subscriber() -> int:
+    with subprocess.Popen([sys.executable, "-B", __file__, "subscribe"]) as subscriber:
+        os.waitid(os.P_PID, subscriber.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        try:
+            publish()
+        finally:
+            subscriber.send_signal(signal.SIGCONT)
+        return subscriber.wait()
+
+
 def subscribe() -> None:
     numbers: list[int] = []
     gaps: list[object] = []
@@ -31,7 +46,7 @@ def subscribe() -> None:
     with evbus.Bus() as bus:
         bus.subscribe("evbus.gap", lambda gap: gaps.append(gap.data))
         bus.subscribe("price.*", handle).wait(STALL_SECONDS)
-        subprocess.run([sys.executable, "-B", __file__, "publish"], check=True)
+        os.kill(os.getpid(), signal.SIGSTOP)
 
         seen, progress = 0, time.monotonic()
         while seen < EVENTS and not gaps and time.monotonic() - progress < STALL_SECONDS:
@@ -40,10 +55,12 @@ def subscribe() -> None:
                 seen, progress = len(numbers), time.monotonic()
         if gaps or numbers != list(range(EVENTS)):
             sys.exit(f"{len(numbers)} of {EVENTS} events were handled, or not in order; gaps: {gaps}")
+        if bus.stats()["disconnects"] == 0:
+            sys.exit("Redis has not closed the connection")
 
 
 if __name__ == "__main__":
-    if sys.argv[1:] == ["publish"]:
-        publish()
-    else:
+    if sys.argv[1:] == ["subscribe"]:
         subscribe()
+    else:
+        sys.exit(publish_to_suspended_subscriber())

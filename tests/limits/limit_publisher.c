@@ -74,20 +74,24 @@ END_TEST
 /* The link takes most of outbox.age to carry the burst. */
 START_TEST(is_faster_than_a_slow_link)
 {
-    uplink.act.pause_us = 25000; /* 5 Mbit/s */
+    uplink.act.pause_us = 28000; /* 4.7 Mbit/s */
     start(NULL);
     int64_t start_us = now_us();
     source_publish(&source, NEAR(OUTBOX_SMALL_EVENTS));
     must(evbus_flush(source.bus, -1) == 0);
-    printf("figure: the link took %lld ms\n", (long long)(now_us() - start_us) / 1000);
+    int64_t took_ms = (now_us() - start_us) / 1000;
+    printf("figure: the link took %lld ms\n", (long long)took_ms);
+    ck_assert_int_gt(took_ms, OUTBOX_AGE * 3 / 4);
     tally_expect(&tally, source.count);
     end();
 }
 END_TEST
 
-/* The handler and Redis resume only after the last call has returned. */
+/* The outbox and the backlog overflow. The handler and Redis resume only after the last call has
+ * returned. */
 START_TEST(never_waits)
 {
+    enum { COUNT = 2 * OUTBOX_EVENTS };
     struct tally local = {.handler_us = HANDLER_US};
     atomic_int is_held = 0;
     start(NULL);
@@ -96,13 +100,13 @@ START_TEST(never_waits)
     bus_hold_loop(source.bus, &is_held);
 
     int64_t start_us = now_us();
-    source_publish(&source, NEAR(OUTBOX_SMALL_EVENTS));
-    ck_assert_int_lt(now_us() - start_us, source.count * HANDLER_US / 2);
+    source_publish(&source, COUNT);
+    ck_assert_int_lt(now_us() - start_us, COUNT * HANDLER_US / 4);
 
     is_held = 0;
+    expect_stat(source.bus, "evicted", COUNT - OUTBOX_EVENTS, SOON);
+    expect_stat(source.bus, "dropped", COUNT - OUTBOX_EVENTS, SOON);
     server_continue(server);
-    tally_expect(&local, source.count);
-    tally_expect(&tally, source.count);
     end();
 }
 END_TEST

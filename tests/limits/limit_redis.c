@@ -11,6 +11,7 @@
 #include <stdio.h>
 
 enum { FAILOVER_WINDOW = 3 * SECOND, WINDOW_EVENTS = NEAR(FAILOVER_WINDOW) }; /* one each ms */
+enum { ROLLBACK_WAIT = 15 * SECOND };
 
 static struct source source = {.type = "price.changed", .bytes = SMALL};
 
@@ -78,6 +79,16 @@ START_TEST(threads_share_a_bus_and_keep_their_order)
 }
 END_TEST
 
+static evbus *subscriber;
+static struct tally live = {.handler_us = HANDLER_US};
+
+static void open_buses(const char *url, const char *settings)
+{
+    source.bus = open_bus(url, settings);
+    subscriber = open_bus(url, settings);
+    must_subscribe(subscriber, "price.*", NULL, tally_handle, &live);
+}
+
 /* The master acknowledges events that its replicas never get, and dies. */
 static void lose_the_window(struct server *master, struct server **replicas, int count)
 {
@@ -91,14 +102,20 @@ static void lose_the_window(struct server *master, struct server **replicas, int
         server_continue(replicas[i]);
 }
 
-/* A replay shows what the new master has. */
-static void expect_stored(void)
+/* The running subscriber gets no resent event twice. A replay shows what the new master has. */
+static void expect_all_once(void)
 {
     struct tally tally = {.handler_us = HANDLER_US};
     source_publish_flushed(&source, 1);
+    tally_expect(&live, source.count);
     must_subscribe(source.bus, source.type, "from=all", tally_handle, &tally);
     tally_expect(&tally, source.count);
     ck_assert_int_ge(evbus_stat(source.bus, "resent"), WINDOW_EVENTS / 2);
+
+    /* A gap for the rollback would come late. */
+    source_publish_during(&source, 100, ROLLBACK_WAIT);
+    tally_expect(&live, source.count);
+    bus_end(subscriber);
     bus_end(source.bus);
 }
 
@@ -108,10 +125,10 @@ START_TEST(sentinel_fails_over)
     char settings[150];
     sentinels_start(&all, NULL);
     snprintf(settings, sizeof settings, "sentinel.hosts=%s", all.hosts);
-    source.bus = open_bus("", settings);
+    open_buses("", settings);
     lose_the_window(all.data[0], all.data + 1, SENTINEL_DATA - 1);
     sentinels_fail_over(&all);
-    expect_stored();
+    expect_all_once();
     sentinels_end(&all);
 }
 END_TEST
@@ -121,7 +138,7 @@ START_TEST(cluster_fails_over)
     enum { MASTERS = 3 };
     struct cluster cluster;
     cluster_start(&cluster, MASTERS, true);
-    source.bus = open_bus(cluster.url, "cluster.sharding=no");
+    open_buses(cluster.url, "cluster.sharding=no");
     source_publish_flushed(&source, 1);
     int master = 0;
     while (server_command(cluster.node[master], "DBSIZE") == 0)
@@ -130,7 +147,7 @@ START_TEST(cluster_fails_over)
 
     lose_the_window(cluster.node[master], &cluster.node[MASTERS + master], 1);
     cluster_await_failover(&cluster, master);
-    expect_stored();
+    expect_all_once();
     cluster_free(&cluster);
 }
 END_TEST
