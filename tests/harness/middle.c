@@ -49,6 +49,7 @@ struct middle {
     enum middle_refusal refusal;
     struct middle_act acts[2];
     int accepted, no_tls;
+    int64_t busy_until_us; /* with rate_to_bus; monotonic */
     struct pair pairs[PAIRS_MOST];
     struct bytes raw, plain; /* of connections that have ended */
 };
@@ -261,12 +262,26 @@ static bool from_bus(struct middle *middle, struct pair *pair)
     return false;
 }
 
-static bool from_server(const struct middle *middle, struct pair *pair)
+/* Takes the time that the bytes need on the link, and makes up for waking late. */
+static void keep_rate(struct middle *middle, int rate, ssize_t bytes)
+{
+    enum { LATE_US = 100000 };
+    int64_t start_us = now_us();
+    if (middle->busy_until_us < start_us - LATE_US)
+        middle->busy_until_us = start_us - LATE_US;
+    middle->busy_until_us += bytes * INT64_C(1000000) / rate;
+    if (middle->busy_until_us > start_us)
+        nap_us(middle->busy_until_us - start_us);
+}
+
+static bool from_server(struct middle *middle, struct pair *pair)
 {
     unsigned char bytes[PART];
     ssize_t n = recv(pair->server, bytes, sizeof bytes, MSG_DONTWAIT);
     if (pair->act.pause_to_bus_us)
         nap_us(pair->act.pause_to_bus_us);
+    if (pair->act.rate_to_bus && n > 0)
+        keep_rate(middle, pair->act.rate_to_bus, n);
     if (n <= 0 || pair->swallows)
         return n > 0;
     if (pair->mute)

@@ -37,6 +37,7 @@ struct middle_act { /* what becomes of a connection, from its beginning on */
     bool reset;                 /* hangs up by RST */
     bool forget;                /* keeps none of what it gets */
     bool drip;                  /* every byte to the bus in a write of its own */
+    int rate_to_bus;            /* bytes per second for all connections together; 0: no limit */
     int pause_us;               /* after each 16 KiB from the bus, or less: a slow link */
     int pause_to_bus_us;        /* the same in the other direction */
     const char *reword[2]; /* in replies, the first text becomes the second, of the same length */

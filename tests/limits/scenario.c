@@ -86,7 +86,7 @@ int number_of_event(const evbus_event *event)
 }
 
 /* A sleep ends late, so the following ones are shortened. */
-static void work(struct tally *tally)
+void tally_work(struct tally *tally)
 {
     int64_t start_us = now_us();
     if (tally->overslept_us < tally->handler_us)
@@ -99,7 +99,7 @@ int tally_handle(evbus_sub *sub, evbus_event *event, void *user)
     struct tally *tally = user;
     int *next = &tally->next[atoi(evbus_event_field(event, "source"))];
     (void)sub;
-    work(tally);
+    tally_work(tally);
     tally->misplaced += number_of_event(event) != *next;
     *next = number_of_event(event) + 1;
     tally->handled++;

@@ -36,7 +36,7 @@ struct tally {
 
 /* The network between some buses and Redis. */
 struct link {
-    struct middle_act act; /* set its path, and any pauses */
+    struct middle_act act; /* set its path, and any pauses or rate */
     struct middle *middle;
     char url[40];
 };
@@ -58,7 +58,8 @@ void link_cut(struct link *link); /* closes its connections, and all new ones */
 void link_restore(struct link *link);
 
 int number_of_event(const evbus_event *event);
-/* A handler whose `user` is a tally. On average, it takes `handler_us`. */
+void tally_work(struct tally *tally); /* on average, it takes `handler_us` */
+/* A handler whose `user` is a tally. It calls tally_work(). */
 int tally_handle(evbus_sub *sub, evbus_event *event, void *user);
 /* Waits as long as the handler makes progress. Fails on a gap, a loss, a duplicate or disorder. */
 void tally_expect(struct tally *tally, int count);
