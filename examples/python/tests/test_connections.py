@@ -246,7 +246,9 @@ class Databases(Calls):
             return database
 
         self.assertEqual(self.store(lambda: Cycle(begin())), 5 if HAS_GENERATIONS else 0)
-        self.assertEqual(self.store(lambda: Cycle(self.lock()), fails=True, concurrency=1), 5 if HAS_GENERATIONS else 0)
+        self.assertEqual(
+            self.store(lambda: Cycle(self.lock()), fails=True, concurrency=1), 5 if HAS_GENERATIONS else 0
+        )
         self.store(lambda: Wrapper(begin()))
 
     def test_a_shared_connection_is_not_closed(self) -> None:
