@@ -171,6 +171,7 @@ function toValue(name, value, takesAnyText, warn) {
 
   let word = String(value);
   if (typeof value === 'boolean') word = value ? 'yes' : 'no';
+  if (value === true && (name === 'durable' || name === 'leader')) return word; // the library warns of it
   if ((typeof value === 'boolean' || Number.isNaN(value)) && takesAnyText(name))
     warn(name, value, `is used as the text "${word}"; pass a string, or undefined for none`);
   return word;

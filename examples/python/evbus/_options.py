@@ -85,6 +85,8 @@ def _has_default_text(member: Enum) -> bool:
 
 def _misreading(name: str, value: object) -> Optional[str]:
     """What goes wrong if the value is used as a text, with the cure."""
+    if value is True and name in ("durable", "leader"):
+        return None  # the library warns of the name "yes"
     if isinstance(value, bool):
         return f'is used as the text "{option_text(value)}": pass a string, or None to leave it out'
     if isinstance(value, Enum):

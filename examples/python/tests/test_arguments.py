@@ -323,6 +323,14 @@ with evbus.Bus("") as bus:
         (line,) = run(program).stderr.splitlines()
         self.assertIn("Event.data (list) was changed", line)
 
+    def test_true_as_a_name_gets_one_warning(self) -> None:
+        bus: Any = self.open()
+        for option in ("durable", "leader", "group"):
+            with self.subTest(option), self.assertLogs("evbus", "WARNING") as logged:
+                bus.subscribe("a", print, **{option: True}).wait(30)
+                (line,) = until(lambda: [line for line in logged.output if "yes" in line], 30)
+                self.assertIn("pass a string" if option == "group" else "choose a name", line)
+
     def test_strings_stay_strings(self) -> None:
         for text in ("", "7", "true", "[info] started", '{"a" is no key}', "[1] and [2]", "[" * 100_000):
             self.assertEqual(Event("a", text).data, text)
