@@ -134,6 +134,40 @@ START_TEST(gateway_reports_what_it_leaves_out)
 }
 END_TEST
 
+#define IMAGE_TOKEN "image-token-0123456789"
+#define MAIL_TOKEN  "mail-token-0123456789"
+
+static void expect_no_count(const char *path, const char *body)
+{
+    const char *answer = ask(MAIL_TOKEN, path, body);
+    answers(answer, "200", "{");
+    ck_assert_msg(!strstr(answer, "omitted") && !strstr(answer, "warning"), "%s: %s", path, answer);
+}
+
+START_TEST(gateway_does_not_count_other_types_for_a_limited_token)
+{
+    begin(LARGE);
+    start("--tokens",
+          write_tokens(IMAGE_TOKEN " history,admin image\n" MAIL_TOKEN " history,admin mail\n"),
+          "--set", LIMIT, NULL);
+    expect_no_count("/api/events/trace?correlationId=large", NULL);
+    expect_no_count("/fleet/jobs/history?id=large", NULL);
+    expect_no_count("/fleet/jobs?data=yes", NULL);
+    expect_no_count("/fleet/dead", NULL);
+    expect_no_count("/fleet/dead?type=image", NULL);
+    expect_no_count("/fleet/scheduled", NULL);
+    expect_no_count("/fleet/dead/drop", "{\"id\":\"large\"}");
+
+    answers(ask(IMAGE_TOKEN, "/api/events/history?eventType=image", NULL), "200", LEFT_OUT);
+    answers(ask(IMAGE_TOKEN, "/fleet/jobs/history?id=large&type=image", NULL), "200", LEFT_OUT);
+    answers(ask(IMAGE_TOKEN, "/fleet/dead?type=image", NULL), "200", LEFT_OUT);
+    answers(ask(IMAGE_TOKEN, "/fleet/dead/drop", "{\"type\":\"image\",\"group\":\"resize\"}"),
+            "200", LEFT_OUT);
+    bus_end(service);
+    ends_well();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     if (skip_without_gateway())
@@ -144,5 +178,6 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tool, tool_reports_what_it_leaves_out, 1, 2);
     suite_set_timeout(tool, 240);
     add(suite, "gateway", gateway_reports_what_it_leaves_out);
+    add(suite, "tokens", gateway_does_not_count_other_types_for_a_limited_token);
     return suite_run(suite, argc, argv);
 }

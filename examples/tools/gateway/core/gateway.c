@@ -141,3 +141,8 @@ void gateway_add_omitted(json_t *response, int count)
                      "raise the gateway's limit, as in --set event.max.bytes=64MiB",
                      count, count == 1 ? " was" : "s were"));
 }
+
+int gateway_count_omitted(const evbus_list *list, const struct access *access, const char *types)
+{
+    return access_covers(access, types ? types : ">") ? evbus_list_omitted(list) : 0;
+}

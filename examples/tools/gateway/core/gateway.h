@@ -87,5 +87,8 @@ void job_on_result(int result, void *user);
 void job_free(struct job *job);
 /* Adds "omitted" and "warning" to a response whose query has left out large events. */
 void gateway_add_omitted(json_t *response, int count);
+/* The count for a query of `types` (NULL: all). 0 unless the token covers them, because the list
+ * does not tell which types it has left out. */
+int gateway_count_omitted(const evbus_list *list, const struct access *access, const char *types);
 
 #endif

@@ -329,8 +329,12 @@ static void on_letter(struct job *job)
 static evbus_list *take_letters(struct batch *batch, struct job *job)
 {
     evbus_list *letters = NULL;
-    if (!job->error && evbus_list_omitted(job->list) > batch->omitted) /* the queries overlap */
-        batch->omitted = evbus_list_omitted(job->list);
+    const struct request *request = batch->link.owner;
+    if (request && !job->error) {
+        int count = gateway_count_omitted(job->list, &request->pass.access, batch->selection.type);
+        if (count > batch->omitted) /* the queries overlap */
+            batch->omitted = count;
+    }
     if (job->error) {
         batch_fail(batch, job->error, job->reason);
     } else if (evbus_list_count(job->list) == 0) {

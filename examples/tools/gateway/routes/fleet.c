@@ -234,7 +234,7 @@ static void respond_with_events(struct request *request, const struct result *re
     }
     bool has_more = found > all.limit || count > all.searched;
     json_t *answer = json_pack("{s:o, s:b}", "events", rows, "more", has_more);
-    gateway_add_omitted(answer, evbus_list_omitted(result->list));
+    gateway_add_omitted(answer, gateway_count_omitted(result->list, access, all.selection.type));
     request_answer_json_take(request, 200, answer);
 }
 

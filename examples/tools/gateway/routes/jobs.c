@@ -62,7 +62,9 @@ static void on_events(struct job *job)
     }
     if (request) {
         json_t *answer = json_pack("{s:o}", "events", rows);
-        gateway_add_omitted(answer, evbus_list_omitted(job->list));
+        char type[TEXT_ROOM];
+        const char *types = request_parameter(request, "type", type, sizeof type);
+        gateway_add_omitted(answer, gateway_count_omitted(job->list, &request->pass.access, types));
         request_answer_json_take(request, 200, answer);
     }
     job_free(job);

@@ -157,7 +157,7 @@ static void add_events(struct trace *trace, const evbus_list *list, const struct
         if (access_covers(access, evbus_event_type(evbus_list_at(list, i))))
             flow_add_event(&trace->flow, evbus_list_at(list, i), NULL);
     json_object_set_new(trace->metadata, "truncated", json_boolean(count == ROWS_MAX));
-    gateway_add_omitted(trace->metadata, evbus_list_omitted(list));
+    gateway_add_omitted(trace->metadata, gateway_count_omitted(list, access, NULL));
 }
 
 static void on_events(struct job *job)
