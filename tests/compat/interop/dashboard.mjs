@@ -575,6 +575,32 @@ async function searchesBeyondTheList() {
     await view('groups');
 }
 
+// The large letter is the newest one, so the retry's `until` excludes it.
+async function tellsOfLargeEvents() {
+    const [first, other] = [page, freePort()];
+    const apart = ['--set', 'key.prefix=large:'];
+    const member = start(built('evbus'), 'sub', ...apart, '--group', 'resize', '--retries', '0', '--exec', 'exit 1', 'image');
+    const narrow = await startGateway(other, ...apart, '--set', 'event.max.bytes=64');
+    await until('the group exists', () => tool('groups', '--json', ...apart).includes('resize'));
+    for (const [id, data] of [['small', 1], ['large', 'a'.repeat(100000)]]) {
+        publish('shop', 'image', data, '--id', id, ...apart);
+        await until('the job has failed', () => tool('dead', 'list', '--json', ...apart).includes(`"${id}"`));
+    }
+    await kill(member);
+    publish('shop', 'video', 'a'.repeat(100000), '--id', 'no-job', ...apart);
+
+    await open(other, '/#jobs?id=no-job');
+    await shows('#jobs-list', /No job has this id\..*1 event was left out/);
+    await view('dead');
+    await press(/^Retry all/);
+    await page.click('#confirm-yes');
+    await shows('#outcome', /Retried 1 dead letter.*1 event was left out/);
+    await page.context().close();
+    await kill(narrow);
+    hosts.delete(`127.0.0.1:${other}`);
+    page = first;
+}
+
 async function limitsTokens() {
     const file = join(folder, 'limited');
     const other = freePort();
@@ -935,7 +961,7 @@ const steps = [eventSourceResumes,
     showsTheWay, searchesFurther, staysAtTheSearch, showsAFanOut,
     leavesTheWheelToThePage, answersTheOperatorsQuestions, sortsAndFollowsFindings, keepsFocusAndDetails,
     settlesDeadLetters, controlsGroups, cancelsAndRemoves, followsAJobById, separatesLettersWithOneId,
-    listsJobsOfAGroup, searchesBeyondTheList,
+    listsJobsOfAGroup, searchesBeyondTheList, tellsOfLargeEvents,
     limitsTokens, flagsAFailingGroup, curesFindings, skipsAStalledEvent, reportsARefusedEvent, answersBeforeItStops,
     sharesQueries, tellsOfAnOutage, isQuiet, comesBackByItself, tellsWhatIsLost, publishesWithoutRedis,
     asksForAToken, worksUnderASubPath, asksNoOtherHost];

@@ -27,7 +27,8 @@ async function settleAll(verb, { type, group, dead }) {
         answer = await post(`dead/${verb}`, { type, group, until }, UNLIMITED);
         done += answer.count;
     } while (answer.more && answer.count > 0);
-    const outcome = `${past[verb]} ${plural(done, 'dead letter')} of ${text}.${answer.warning ? ` ${answer.warning}.` : ''}`;
+    const leftOut = answer.warning ?? (done < dead && warning); // letters after `until` are only in the first answer
+    const outcome = `${past[verb]} ${plural(done, 'dead letter')} of ${text}.${leftOut ? ` ${leftOut}.` : ''}`;
     if (answer.failed)
         throw new Refusal(200, `${plural(answer.failed, 'dead letter')} (${answer.error}). ${outcome}`);
     return answer.more ? `${outcome} More are left: repeat the action.` : outcome;

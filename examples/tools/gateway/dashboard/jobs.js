@@ -213,7 +213,7 @@ function showState(state, { type, group }) {
 /** @type {(id: string, history: any[] | Error | undefined) => string} */
 function absenceText(id, history = []) {
     if (history instanceof Error)
-        return `No job has this id. The history could not be searched: ${history.message}.`;
+        return `No job has this id. The search of the history is incomplete: ${history.message}.`;
     const caveat = `A durable subscription or leader may still hold it: "${command('jobs', '--id', id)}" checks their checkpoints.`;
     if (history.length === 0)
         return `No job and no event in the history has this id. ${caveat}`;

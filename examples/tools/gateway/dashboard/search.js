@@ -60,7 +60,8 @@ async function find({ query, limit, data }, onPage) {
     if (query.id) {
         const isKnown = Array.isArray(data?.history) && data.history.length > 0;
         result.history = isKnown ? data.history
-            : await get('jobs/history', { id: query.id }).then(({ events }) => events, (error) => error);
+            : await get('jobs/history', { id: query.id }).then(
+                ({ events, warning }) => (warning && events.length === 0 ? new Error(warning) : events), (error) => error);
         result.pages += isKnown ? 0 : HISTORY_PAGES;
     }
     return result;
