@@ -140,11 +140,15 @@ static bool resolve_when(const struct move *move, const char *when, const char *
  * False: the error is set. */
 static bool check_not_future(const struct move *move, const char *pattern, const char *to)
 {
-    char now[POSITION_ROOM] = "";
-    if (!resolve_when(move, "now", pattern, now))
-        return false;
-    if (strtoull(to, NULL, 10) <= strtoull(now, NULL, 10) + CLOCK_MARGIN_MS)
-        return true;
+    /* "now" can be the last event, however old it is. An age goes by the server's clock. */
+    static const char *const presents[] = {"now", "1ms"};
+    for (size_t i = 0; i < sizeof presents / sizeof presents[0]; i++) {
+        char now[POSITION_ROOM] = "";
+        if (!resolve_when(move, presents[i], pattern, now))
+            return false;
+        if (strtoull(to, NULL, 10) <= strtoull(now, NULL, 10) + CLOCK_MARGIN_MS)
+            return true;
+    }
     evbus_set_error(EVBUS_EINVAL, "a checkpoint cannot move into the future: use now");
     return false;
 }
