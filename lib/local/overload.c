@@ -119,6 +119,14 @@ static void add_run(struct evb_overload *overload, const evbus_event *event)
         continue;
 }
 
+/* The request was sent after the last reply. The minimum excludes a requester whose clock is ahead,
+ * because a busy subscription starts each request right after a reply. */
+static bool found_backlog_empty(const struct evb_overload *overload, const evbus_event *request)
+{
+    int64_t idle_ms = evb_clock_mono_ms() - atomic_load(&overload->reply_ms);
+    return idle_ms > evb_max(waited_ms_of(request), TRANSIT_MS);
+}
+
 /* A subscription that keeps up measures nothing. */
 void evb_overload_note_start(struct evb_overload *_Atomic *state, const evbus_event *event)
 {
@@ -129,7 +137,8 @@ void evb_overload_note_start(struct evb_overload *_Atomic *state, const evbus_ev
 
     if (!fresh)
         atomic_store(&overload->fresh, 0);
-    if (fresh && atomic_fetch_add(&overload->fresh, 1) + 1 >= SAMPLES)
+    if (fresh && (atomic_fetch_add(&overload->fresh, 1) + 1 >= SAMPLES ||
+                  found_backlog_empty(overload, event)))
         reset(overload);
     else
         add_run(overload, event);

@@ -168,6 +168,30 @@ START_TEST(overload_ends_and_the_next_has_no_warning)
 }
 END_TEST
 
+/* Otherwise each later burst would lose its last requests, although they can finish in time. */
+START_TEST(empty_backlog_ends_the_overload)
+{
+    begin();
+    overload_with(RUN);
+    now_ms += RUN;
+    run(TIMEOUT - 1, RUN);
+    ck_assert(!skips(responder, RUN + 1));
+    end();
+}
+END_TEST
+
+/* With index 0, the request is young but was waiting. With 1, its requester's clock is behind. */
+START_TEST(pause_with_a_backlog_does_not_end_the_overload)
+{
+    begin();
+    overload_with(RUN);
+    now_ms += _i ? TIMEOUT : RUN;
+    run(_i ? NEEDED : TIMEOUT - RUN, RUN);
+    ck_assert(skips(responder, RUN + 1));
+    end();
+}
+END_TEST
+
 /* With index 1, each has its own alias, as with ack=explicit, and the responder starts first. */
 START_TEST(neighbour_with_the_same_requests_skips_nothing)
 {
@@ -212,6 +236,8 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, request_in_its_first_half_always_runs, 60);
     suite_add(suite, NULL, idle_responder_skips_nothing, 60);
     suite_add(suite, NULL, overload_ends_and_the_next_has_no_warning, 60);
+    suite_add(suite, NULL, empty_backlog_ends_the_overload, 60);
+    suite_add_loop(suite, NULL, pause_with_a_backlog_does_not_end_the_overload, 60, 2);
     suite_add_loop(suite, NULL, neighbour_with_the_same_requests_skips_nothing, 60, 2);
     suite_add(suite, NULL, reply_may_follow_the_end_of_the_subscription, 60);
     return suite_run(suite, argc, argv);
