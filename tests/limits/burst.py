@@ -1,6 +1,7 @@
 """A subscriber whose handler takes 0.3 ms receives a burst of 400,000 events from another process.
 
-The subscriber is suspended meanwhile, so Redis closes its connection. Its recovery then outlasts recovery.max.time.
+The subscriber is suspended meanwhile, so Redis closes its connection. Its recovery then outlasts recovery.max.time,
+because the handler runs on the loop. On a thread, the backlog would overflow and end the recovery early.
 """
 
 import os
@@ -45,7 +46,7 @@ def subscribe() -> None:
 
     with evbus.Bus() as bus:
         bus.subscribe("evbus.gap", lambda gap: gaps.append(gap.data))
-        bus.subscribe("price.*", handle).wait(STALL_SECONDS)
+        bus.subscribe("price.*", handle, deliver="loop").wait(STALL_SECONDS)
         os.kill(os.getpid(), signal.SIGSTOP)
 
         seen, progress = 0, time.monotonic()
