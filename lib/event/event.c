@@ -304,11 +304,22 @@ evbus_event *evbus_event_ref(evbus_event *event)
     return event;
 }
 
-static EVB_NOINLINE void free_runs(struct evb_exchange *exchange)
+static void free_runs(struct evb_exchange *exchange)
 {
     for (struct evb_request_run *run = atomic_load(&exchange->runs), *older; run; run = older) {
         older = run->older;
         run->free(run);
+    }
+}
+
+static EVB_NOINLINE void free_pieces(evbus_event *event, struct evb_piece *piece)
+{
+    if (event->exchange && !event->base)
+        free_runs(event->exchange);
+    while (piece) {
+        struct evb_piece *next = piece->next;
+        evb_free(piece);
+        piece = next;
     }
 }
 
@@ -323,13 +334,8 @@ EVB_HOT void evbus_event_unref(evbus_event *event)
         event->delivery->door->gone(event->delivery);
     evb_input_unref(event->input);
     struct evb_piece *piece = atomic_load_explicit(&event->pieces, memory_order_relaxed);
-    if (piece && event->exchange && !event->base)
-        free_runs(event->exchange);
-    while (piece) {
-        struct evb_piece *next = piece->next;
-        evb_free(piece);
-        piece = next;
-    }
+    if (piece)
+        free_pieces(event, piece);
     evbus_event *base = event->base; /* no view itself, or of a few */
     evb_pool_give(event);
     evbus_event_unref(base);
