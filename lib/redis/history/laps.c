@@ -41,7 +41,10 @@ static void judge(struct evb_laps *laps, const struct evb_lap_mark *end)
     laps->losses = read < added ? laps->losses + 1 : 0;
 
     bool is_worth_trying = laps->losses % RETRY_LAPS <= LOSSES_MAX;
-    bool is_outrun = is_worth_trying && was_idle(laps, end) && lacks_bandwidth(laps, read, added);
+    /* With the link to itself, a reader keeps its handler busier. That is no reason to go back. */
+    bool has_helped = laps->verdict == EVB_LAP_OUTRUN && read > added;
+    bool is_outrun = is_worth_trying && (has_helped || was_idle(laps, end)) &&
+                     lacks_bandwidth(laps, read, added);
     laps->verdict = is_outrun ? EVB_LAP_OUTRUN : EVB_LAP_NORMAL;
 }
 

@@ -73,6 +73,14 @@ START_TEST(verdict_lasts_until_half_of_the_pace_suffices)
 }
 END_TEST
 
+START_TEST(busy_reader_stays_outrun_while_it_gains)
+{
+    ck_assert(run_lap(losing));
+    ck_assert(run_lap((struct lap){.read = 1000, .added = 700, .busy_ms = EVB_LAP_MS}));
+    ck_assert(!run_lap((struct lap){.read = 600, .added = 700, .busy_ms = EVB_LAP_MS}));
+}
+END_TEST
+
 START_TEST(verdict_ends_while_the_backlog_stays_full)
 {
     ck_assert(run_lap(losing));
@@ -137,6 +145,7 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tests, begin, NULL);
     tcase_add_loop_test(tests, idle_reader_is_outrun_by_live_events, 0, (int)EVB_COUNT(first_laps));
     tcase_add_test(tests, verdict_lasts_until_half_of_the_pace_suffices);
+    tcase_add_test(tests, busy_reader_stays_outrun_while_it_gains);
     tcase_add_test(tests, verdict_ends_while_the_backlog_stays_full);
     tcase_add_test(tests, verdict_without_gain_is_suspended_for_eight_minutes);
     tcase_add_test(tests, busy_reader_can_lose_ground);
