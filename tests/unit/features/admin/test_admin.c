@@ -32,7 +32,7 @@ static char *on_eval(char **word, int count, void *user)
         ck_assert_int_gt(asprintf(&reply, LETTERS, (int)strlen(more), more), 0);
     } else if (!strcmp(word[3], "evbus:dead:{0}")) {
         snprintf(token[calls++ % 2], sizeof token[0], "%s", word[4 + keys]);
-        snprintf(envelope, sizeof envelope, "%s", word[count - 2]);
+        snprintf(envelope, sizeof envelope, "%s", word[count - 3]);
         reply = strdup(answer);
     } else {
         reply = strdup("-ERR not here\r\n");
