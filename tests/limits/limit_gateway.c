@@ -118,7 +118,7 @@ END_TEST
  * events and for the pages that the streams share. */
 START_TEST(gateway_restarts)
 {
-    start(25);
+    start(40);
     stop_gateway();
     link_restore(&downlink);
     nap_us(DISTURBANCE_US);

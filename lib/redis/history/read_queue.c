@@ -8,6 +8,7 @@
 enum { READS_MIN = 4, SHARERS_MAX = 1024, CANDIDATES_MAX = 4096 };
 enum { FIRST_BYTES = 32 << 10, CUT_MS = 60000, VOLUME_FACTOR = 8 };
 enum { FULL_LINK_ROUND_TRIPS = 4, FULL_LINK_US = 20000 };
+enum { DEFERRALS_MAX = 32 };
 enum { OVERTAKE_FACTOR = 8, OVERTAKE_INTERVAL = 16 };
 enum { WILDCARDS_MAX = 8 }; /* with one literal prefix; filter.lua does not apply more */
 
@@ -121,6 +122,7 @@ static void add_read(struct plan *plan, struct evb_read *read)
 
     evb_list_move(&command->reads, &read->node);
     plan->count++;
+    read->deferrals = 0;
     plan->bytes = read->hooks->sending(read, &plan->filter);
 }
 
@@ -189,6 +191,37 @@ static void let_large_read_overtake(struct evb_read_queue *queue)
     }
 }
 
+/* Whether `read` will soon need the pages of `head`, but is too far behind to share them yet. A
+ * page advances a reader by about twice its reach. */
+static bool is_closing_up(const struct evb_read *read, const struct evb_read *head)
+{
+    uint64_t at = read->request.start.n, ahead = head->request.start.n;
+    uint64_t turns = (uint64_t)(DEFERRALS_MAX - head->deferrals);
+    return !needs_own_start(read) && at + head->reach < ahead &&
+           ahead - at <= 2 * head->reach * turns &&
+           strcmp(read->request.pattern, head->request.pattern) == 0;
+}
+
+/* Readers that take turns keep their distance, so each would need its own copy of every event. */
+static void let_readers_close_up(struct evb_read_queue *queue)
+{
+    struct evb_read *head = read_of(queue->waiting.next), *last = NULL;
+    int candidates = 0;
+    EVB_LIST_EACH(&queue->waiting, node) {
+        struct evb_read *read = read_of(node);
+        if (is_closing_up(read, head) && (!last || read->request.start.n < last->request.start.n))
+            last = read;
+        if (++candidates == CANDIDATES_MAX)
+            break;
+    }
+    if (!last)
+        return;
+
+    head->deferrals++;
+    evb_list_remove(&last->node);
+    evb_list_insert(&head->node, &last->node);
+}
+
 static void send_next(struct evb_read_queue *queue)
 {
     struct plan plan = {.command = queue->commands, .head = read_of(queue->waiting.next)};
@@ -219,6 +252,8 @@ static void send_waiting(struct evb_read_queue *queue)
     while (!queue->holds && queue->in_flight < limit_of(queue) &&
            !evb_list_empty(&queue->waiting)) {
         let_large_read_overtake(queue);
+        if (queue->is_link_full)
+            let_readers_close_up(queue);
         send_next(queue);
     }
 }

@@ -29,6 +29,7 @@ struct evb_read {
     const struct evb_read_hooks *hooks;
     struct evb_page_request request;
     int shrinks;      /* of the page's size; only reads that agree on it share a command */
+    int deferrals;    /* turns that it has left to readers behind it, since it was last sent */
     int64_t received; /* bytes of its pages since the reader started */
     uint64_t reach;   /* a shared page may begin up to this many entries before the start */
 };
