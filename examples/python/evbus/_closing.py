@@ -92,7 +92,7 @@ def _timeout(bus: BusHandle, given: Optional[Seconds]) -> float:
 
 
 def close(bus: BusHandle, given: Optional[Seconds]) -> None:
-    if not bus:  # the garbage collector has closed it
+    if not bus or bus.is_abandoned:  # the garbage collector or the exit hook has ended it
         return
     if in_handler(bus):
         _begin(bus, UNLIMITED)
@@ -126,7 +126,7 @@ async def _cancel_busy_coroutines(bus: BusHandle) -> bool:
 
 
 async def aclose(bus: BusHandle, given: Optional[Seconds]) -> None:
-    if not bus:
+    if not bus or bus.is_abandoned:
         return
 
     handlers = _coroutines(bus)

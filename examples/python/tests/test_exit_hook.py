@@ -7,7 +7,7 @@ from support import WithRedis, run
 
 # The program's later() runs after the package's hook.
 OPEN = """
-import atexit, ctypes, logging, os, signal, sys, threading, time
+import asyncio, atexit, ctypes, logging, os, signal, sys, threading, time
 signal.signal(signal.SIGINT, signal.default_int_handler)
 atexit.register(lambda: later())
 import evbus
@@ -105,6 +105,8 @@ def later():
     returned.wait()
     time.sleep(0.3)
     subscription.cancel()
+    bus.close()
+    asyncio.run(bus.aclose())
     print(bus.stats()["acked"])
 """,
             "1\n0\n",
