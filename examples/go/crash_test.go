@@ -20,7 +20,7 @@ func takeAndClose(t *testing.T, redis *server, work func(), option evbus.Option)
 		runtime.KeepAlive(event) // its finalizer would fail it
 	}()
 	bus := open(t, map[string]string{"redis.url": redis.url(), "group.retry.delay": "1ms", "lease.ttl": "1h"})
-	defer func() { _ = bus.CloseWithin(4 * time.Second) }() // it waits for the event until a second before that
+	defer func() { must(t, bus.CloseGivingUpEvents()) }()
 
 	events, err := bus.Subscribe(background, "job", option, evbus.From("all"))
 	must(t, err)
