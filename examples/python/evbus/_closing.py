@@ -299,6 +299,8 @@ class _AfterExitHooks:
 
     def __del__(self) -> None:
         if not (sys.is_finalizing() or sys._getframe().f_back):  # with a caller, this is atexit._clear()
+            for bus in list(_open):  # an outage must not delay the end any further: see _wait_at_exit()
+                bus.close_waited = bus.close_timeout
             _close_all()
 
 

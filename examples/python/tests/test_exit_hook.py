@@ -129,7 +129,7 @@ later = lambda: print("later")
             """
 def later():
     global bus
-    bus = evbus.Bus(UNREACHABLE, close_timeout="100ms")
+    bus = evbus.Bus(UNREACHABLE, close_timeout="10m")  # longer than the test waits
     bus.publish("n")
 """,
             "",
@@ -143,6 +143,7 @@ import atexit, sys
 def report():
     global bus
     import evbus
+    evbus._closing.GRACE = 60
     bus = evbus.Bus(sys.argv[1], close_timeout="60s")
     for n in range(1000):
         bus.publish("imported")
