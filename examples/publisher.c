@@ -4,10 +4,9 @@
  * before Redis. Set EVBUS_REDIS_URL.
  *   mkdir outbox; echo 7 | ./publisher outbox
  *
- * Events wait in FOLDER until Redis has them or refuses them, as when an ACL denies their channel.
- * Keep it on a disk that outlasts the process and the deploy. Each process takes its own file
- * there, so an old and a new version can overlap. While it runs, it also sends the files of exited
- * processes. Give each service its own folder.
+ * Events wait in FOLDER until Redis has them or refuses them, so keep it on a disk that outlasts
+ * the process and the deploy. Each process takes its own file there, so an old and a new version
+ * can overlap. It also sends the files of exited processes. Give each service its own folder.
  */
 #include <err.h>
 #include <evbus.h>

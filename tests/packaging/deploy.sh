@@ -127,12 +127,21 @@ start_gateway() {
     as_admin "$B/evbus-gateway" --quiet --listen "$gateway" --tokens "$work/tokens" 2>"$work/gateway.log" &
 }
 
+start_stuck_reader() { # it has room for one of the stored jobs, and takes none
+    (as_admin env EVBUS_HTTP_LISTEN="$reader" EVBUS_LIBRARY="$B/libevbus.so" PYTHONPATH=examples/python python3 -B -c '
+import evbus, signal
+bus = evbus.Bus()
+jobs = bus.events("job", **{"from": "all", "size": 1})
+signal.pause()') &
+    stuck_reader=$!
+}
+
 # The alerts do not wait here; promtool checks their times. The gateway's job is that of README.md.
 start_prometheus() {
-    sed '/^ *for: /d; s/_lag_seconds) > 300/_lag_seconds) > 0/' $folder/alerts.yaml >"$work/alerts.yaml"
+    sed '/^ *for: /d; s/\(_lag_seconds)*\) > 300/\1 > 0/' $folder/alerts.yaml >"$work/alerts.yaml"
     printf '%s\n' 'global: {scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}' \
         'rule_files: [alerts.yaml]' 'scrape_configs:' \
-        "  - {job_name: evbus, static_configs: [{targets: ['$EVBUS_HTTP_LISTEN']}]}" >"$work/prometheus.yml"
+        "  - {job_name: evbus, static_configs: [{targets: ['$EVBUS_HTTP_LISTEN', '$reader']}]}" >"$work/prometheus.yml"
     sed -n "s|GATEWAY-HOST:8080|$gateway|; s|/etc/prometheus/evbus-token|$work/token|; /job_name/,/targets/p" \
         $folder/README.md >>"$work/prometheus.yml"
     prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/tsdb" \
@@ -214,7 +223,8 @@ nothing_was_refused() {
     [ -z "$refused" ] || { echo "$refused" && return 1; }
 }
 
-read -r port other third < <(free_ports 3)
+read -r port other third fourth < <(free_ports 4)
+reader=127.0.0.1:$fourth
 prometheus=127.0.0.1:$other gateway=127.0.0.1:$third
 export EVBUS_REDIS_PATH=$work/redis EVBUS_REDIS_USERNAME=app EVBUS_REDIS_PASSWORD_FILE=$folder/redis-password \
     EVBUS_HTTP_LISTEN=127.0.0.1:$port
@@ -258,7 +268,10 @@ check 'Redis has refused nothing' nothing_was_refused
 check 'the pages of the probes answer' pages_answer
 check 'promtool finds nothing amiss in the metrics' metrics_are_clean
 check 'Prometheus reads the metrics' prometheus_has_rates
+start_stuck_reader
+check 'EvbusSubscriptionBehind fires for a reader that loses ground' fires EvbusSubscriptionBehind "pattern='job'"
 check 'every query has an answer' queries_have_answers
+kill "$stuck_reader"
 kill "$service"
 wait "$service"
 check 'the service ends well on SIGTERM' [ $? = 0 ]

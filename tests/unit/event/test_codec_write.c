@@ -145,7 +145,10 @@ START_TEST(size_is_enough)
     event->version = event->source = text;
     event->ttl_ms = INT64_MAX;
     event->exchange = evb_event_exchange(event);
-    *event->exchange = (struct evb_exchange){text, text, {longest, EVB_REFUSAL_MAX}, 1, 0, false};
+    *event->exchange = (struct evb_exchange){.reply_to = text,
+                                             .in_reply_to = text,
+                                             .error = {longest, EVB_REFUSAL_MAX},
+                                             .deadline_ms = 1};
     event->exchange->deadline_ms = INT64_MAX - 1;
     for (uint32_t i = 0; i < EVB_ATTR_MAX; i++) {
         char name[16];

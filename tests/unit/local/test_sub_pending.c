@@ -370,7 +370,9 @@ START_TEST(others_have_their_turn)
 {
     static const uint64_t want[] = {1, 10, 2, 3};
     evbus_sub *busy = without_order(10), *other = without_order(10);
-    sub_workers.count = busy->lanes->width = other->lanes->width = 1;
+    sub_workers.count = 1;
+    busy->lanes->width = 1;
+    other->lanes->width = 1;
     ck_assert_int_eq(evb_workers_start(&sub_workers, "test"), 0);
     occupy(busy, 0);
     occupy(other, 0);
