@@ -18,7 +18,7 @@ from typing import Callable, List, Optional, Set
 from ._answer import SLICE, as_none, ask, in_handler, patient, timed_out
 from ._arguments import INT_MAX, Seconds, as_timeout, log
 from ._callbacks import POLL, abandon, drain
-from ._crash import is_crashing
+from ._crash import excuse, is_crashing
 from ._handler import Callback
 from ._lib import LOG_FN, BusHandle, Error, Timeout, api, lib
 from ._signals import uninterrupted
@@ -79,7 +79,7 @@ def _wait(bus: BusHandle, timeout: float, for_handlers: bool = True) -> None:
         except Timeout as problem:
             if not left:
                 bus.close_waited += max(0, timeout)
-                raise timed_out(problem, timeout) from None
+                raise excuse(timed_out(problem, timeout)) from None
         if closed.done():
             time.sleep(min(left, 0.01))
         else:
@@ -155,7 +155,7 @@ async def aclose(bus: BusHandle, given: Optional[Seconds]) -> None:
         try:
             await _on_thread(_wait, bus, GRACE)
         except Timeout as problem:
-            raise timed_out(problem, timeout + GRACE) from None
+            raise excuse(timed_out(problem, timeout + GRACE)) from None
     for handler in _coroutines(bus):
         await handler.ended(GRACE)
 

@@ -2,6 +2,16 @@
 
 import sys
 
+from ._lib import Timeout
+
+_FROM_CLOSING = "_is_from_closing"
+
+
+def excuse(problem: Timeout) -> Timeout:
+    """Mark the error of a close that has timed out. It is no crash, even if it ends the program."""
+    setattr(problem, _FROM_CLOSING, True)
+    return problem
+
 
 def is_crashing() -> bool:
     """For the exit hook. Ctrl-C is no crash. Consoles, pytest and tkinter also record the exceptions that they survive
@@ -9,4 +19,5 @@ def is_crashing() -> bool:
     traceback = getattr(sys, "last_traceback", None)
     if traceback is None or traceback.tb_frame.f_back or hasattr(sys, "ps1"):
         return False
-    return isinstance(getattr(sys, "last_value", None), Exception)
+    problem = getattr(sys, "last_value", None)
+    return isinstance(problem, Exception) and not hasattr(problem, _FROM_CLOSING)
