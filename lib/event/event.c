@@ -304,18 +304,10 @@ evbus_event *evbus_event_ref(evbus_event *event)
     return event;
 }
 
-static void free_runs(struct evb_exchange *exchange)
-{
-    for (struct evb_request_run *run = atomic_load(&exchange->runs), *older; run; run = older) {
-        older = run->older;
-        run->free(run);
-    }
-}
-
 static EVB_NOINLINE void free_pieces(evbus_event *event, struct evb_piece *piece)
 {
     if (event->exchange && !event->base)
-        free_runs(event->exchange);
+        evb_exchange_fini(event->exchange);
     while (piece) {
         struct evb_piece *next = piece->next;
         evb_free(piece);

@@ -61,6 +61,14 @@ struct evb_exchange {            /* of a request or a reply */
     struct evb_request_run *_Atomic runs; /* owned; newest first */
 };
 
+static inline void evb_exchange_fini(struct evb_exchange *exchange)
+{
+    for (struct evb_request_run *run = atomic_load(&exchange->runs), *older; run; run = older) {
+        older = run->older;
+        run->free(run);
+    }
+}
+
 enum evb_schedule {
     EVB_SCHEDULE_NONE,
     EVB_SCHEDULE_NOW,  /* a delay of 0 was set */
