@@ -43,6 +43,9 @@ static int resolve_target(struct move *call)
 {
     const struct evb_recovery *recovery = evb_redis_recovery(&call->history->redis);
     struct evb_position to = evb_start_position(&call->target, evb_clock_mono_ms(), recovery);
+    struct evb_position end = recovery->stream->facts.last; /* the barrier may be of this instant */
+    if (call->target.kind == EVB_MOMENT_NOW && evb_position_compare(to, end) < 0)
+        to = end;
     int64_t latest_ms = evb_max(evb_server_clock_now_ms(&recovery->clock),
                                 (int64_t)recovery->stream->facts.last.ms);
     if ((int64_t)to.ms > latest_ms + CLOCK_MARGIN_MS)

@@ -114,9 +114,13 @@ int64_t evb_server_clock_time_ms(const struct evb_server_clock *clock, int64_t m
     return mono_ms + evb_min(then_ms, newest_ms);
 }
 
+/* A new subscription sends a barrier, which can be answered in the same millisecond and yet include
+ * later events. The first barrier belongs to the handshake. */
 struct evb_position evb_server_clock_reached(const struct evb_server_clock *clock, int64_t mono_ms)
 {
     int count = count_at(clock, mono_ms);
+    while (count > 1 && clock->samples[count - 1].asked_ms == mono_ms)
+        count--;
     return count ? clock->samples[count - 1].last : (struct evb_position){0, 0};
 }
 

@@ -28,11 +28,26 @@ START_TEST(each_kind_of_start_has_its_position)
 }
 END_TEST
 
+START_TEST(barrier_in_the_same_millisecond_does_not_pass_later_events)
+{
+    enum { SERVER_MS = OFFSET_MS + CREATED_MS + 1 };
+    struct evb_position before = {SERVER_MS, 7}, after = {SERVER_MS, 8};
+    stream.facts = (struct evb_stream_facts){.last = after, .server_ms = SERVER_MS};
+    recovery.clock.samples[0] =
+        (struct evb_clock_sample){before, SERVER_MS, CREATED_MS, CREATED_MS, OFFSET_MS};
+    recovery.clock.samples[1] =
+        (struct evb_clock_sample){after, SERVER_MS, CREATED_MS, CREATED_MS, OFFSET_MS};
+    recovery.clock.count = 2;
+    expect_start((struct evb_moment){EVB_MOMENT_NOW, 0, 0}, SERVER_MS, 7);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("start");
     TCase *tests = tcase_create("start");
     tcase_add_test(tests, each_kind_of_start_has_its_position);
+    tcase_add_test(tests, barrier_in_the_same_millisecond_does_not_pass_later_events);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }
