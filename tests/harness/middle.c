@@ -156,6 +156,13 @@ static bool to_bus(struct pair *pair, unsigned char *bytes, size_t length)
            length < most;
 }
 
+/* A server that has closed may have sent its reason first, such as a TLS alert. The connection
+ * stays until from_server() has forwarded that and has read the end. */
+static bool to_server(struct pair *pair, const unsigned char *bytes, size_t length)
+{
+    return put(pair->server, bytes, length, SIZE_MAX) || errno == ECONNRESET || errno == EPIPE;
+}
+
 /* ---- TLS ---- */
 
 static bool flush(struct pair *pair)
@@ -182,7 +189,7 @@ static bool decrypt(struct pair *pair, const unsigned char *bytes, size_t length
     BIO_write(pair->in, bytes, (int)length);
     while ((n = SSL_read(pair->ssl, inside, sizeof inside)) > 0) {
         keep(&pair->plain, inside, (size_t)n);
-        if (!put(pair->server, inside, (size_t)n, SIZE_MAX))
+        if (!to_server(pair, inside, (size_t)n))
             return false;
     }
     bool fine = may_go_on(pair->ssl, n);
@@ -255,7 +262,7 @@ static bool from_bus(struct middle *middle, struct pair *pair)
     if (pair->act.kind == MIDDLE_TLS)
         return decrypt(pair, bytes, length);
     if (pair->act.kind == MIDDLE_PASS)
-        return put(pair->server, bytes, length, SIZE_MAX) && !last;
+        return to_server(pair, bytes, length) && !last;
     if (!pair->act.says)
         return true;
     put(pair->bus, (const unsigned char *)pair->act.says, strlen(pair->act.says), SIZE_MAX);

@@ -122,6 +122,7 @@ static const struct trouble {
     {"a later byte from the server turned", {.flip_at = 9001}, false, true},
     {"a byte to the server turned", {.flip_in_at = 3000}, false, true},
     {"a later byte to the server turned", {.flip_in_at = 60007}, false, true},
+    {"a byte turned with more in transit", {.flip_in_at = 60007, .pause_us = 20000}, false, true},
     {"one of two connections turned", {.flip_at = 3333}, true, true},
     {"cut in the handshake", {.cut_at = 100}, false, true},
     {"reset in the handshake", {.cut_at = 700, .reset = true}, false, true},
