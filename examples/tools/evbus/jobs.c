@@ -96,15 +96,18 @@ struct listing {
     int64_t omitted; /* jobs whose event is missing */
 };
 
-/* A dead letter that is too large for the connection has no ID either. */
+/* A dead letter that is too large for the connection has neither an ID nor a group. */
+static bool is_unread_letter(const json_t *job)
+{
+    return !*field_text(job, "id", "") && strcmp(text_or_dash(job, "state"), "dead") == 0 &&
+           !field_text(job, "group", NULL);
+}
+
 static bool take_job(json_t *job, void *user)
 {
     struct listing *listing = user;
-    bool has_id = *field_text(job, "id", "");
-    bool is_unread = !has_id && strcmp(text_or_dash(job, "state"), "dead") == 0 &&
-                     !field_text(job, "group", NULL);
-    listing->omitted +=
-        is_unread || (listing->wants_events && has_id && !field_text(job, "envelope", NULL));
+    bool lacks_event = *field_text(job, "id", "") && !field_text(job, "envelope", NULL);
+    listing->omitted += is_unread_letter(job) || (listing->wants_events && lacks_event);
     return listing->fn(job, listing->found);
 }
 
@@ -343,6 +346,8 @@ static int change(const struct jobs *jobs, const json_t *found, bool runs)
                          "%zu jobs have the ID %s: select one with --group, --type or "
                          "--state (evbus jobs --id ID lists them)",
                          json_array_size(found), jobs->id);
+    if (is_unread_letter(job))
+        return CLI_ERROR; /* find() has named the limit */
     int rc = (runs ? evbus_job_run : evbus_job_remove)(jobs->bus, text_or_dash(job, "ref"),
                                                        (int)jobs->wait_ms);
     if (rc < 0)

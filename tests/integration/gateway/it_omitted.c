@@ -79,7 +79,8 @@ END_TEST
 /* Standard error must have `part`, and must not deny that the event exists. */
 static void expect_tool(const char *words, int status, const char *part)
 {
-    static const char *const denials[] = {"no dead letter", "no events", "never published"};
+    static const char *const denials[] = {"no dead letter", "no events", "never published",
+                                          "invalid job reference"};
     char command[400];
     snprintf(command, sizeof command, "%s -u %s -X " LIMIT " %s -W 1m", program_built("evbus"),
              server->url, words);
@@ -100,8 +101,11 @@ START_TEST(tool_reports_what_it_leaves_out)
     expect_tool("history --waiting", 0, LEFT_OUT);
     expect_tool("history --waiting --json", 1, LEFT_OUT);
     expect_tool("jobs --json --state scheduled", 0, LEFT_OUT);
-    if (_i)
+    if (_i) {
         expect_tool("jobs --state dead", 0, LEFT_OUT);
+        expect_tool("jobs run large --state dead", 1, LEFT_OUT);
+        expect_tool("jobs remove large --state dead", 1, LEFT_OUT);
+    }
     expect_tool("dead list", 0, LEFT_OUT);
     expect_tool("dead show large", 1, LEFT_OUT);
     expect_tool("dead retry large", 1, LEFT_OUT);
