@@ -6,7 +6,7 @@
  *
  * Events wait in FOLDER until Redis has them or refuses them, so keep it on a disk that outlasts
  * the process and the deploy. Each process takes its own file there, so an old and a new version
- * can overlap. It also sends the files of exited processes. Give each service its own folder.
+ * can overlap. A running process also sends exited ones' files. Give each service its own folder.
  */
 #include <err.h>
 #include <evbus.h>

@@ -201,7 +201,7 @@ const char *evbus_config_help(int index);
  * for Redis and succeeds even if Redis is unreachable. */
 evbus *evbus_open(const evbus_config *config);
 /* The same for a Redis URL and further settings, "bus.name=shop outbox.age=10m" (or NULL).
- * Neither function reads the environment. */
+ * Neither function reads settings from the environment. */
 evbus *evbus_open_url(const char *url, const char *settings);
 /* The same for such settings, the environment and a settings file, in descending precedence.
  * Either argument may be NULL. */
@@ -219,9 +219,9 @@ evbus *evbus_default(void);
  * redelivered. */
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
-/* The program is dying of an error: call this before unsubscribing, closing or exit(). If closing
- * leaves an event unfinished that has started by now, a sole job uses an attempt, several jobs stay
- * pending, and a durable subscription or leader counts a crash. */
+/* Call this before unsubscribing, closing or exit() if the program is ending because of an error.
+ * It applies to running events that closing leaves unfinished: a sole job uses an attempt, several
+ * jobs stay pending, and a durable subscription or leader counts a crash. */
 int evbus_note_crash(evbus *bus);
 /* The last step of a shutdown; see evbus_close(). Unsent events are dropped and logged. Waits for
  * running handlers, and up to a second for Redis to take the results of those that finished after
