@@ -79,7 +79,7 @@ $(UPGRADE_TESTS:%=$(B)/%): $(B)/upgrade_%: $(addprefix $(B)/tests/compat/release
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
 $(foreach r,$(LATER_RELEASES),$(eval $(filter %_$r,$(BINDING_TESTS:%=$(B)/%)): | $(RB)/$r/Makefile))
-$(BINDING_TESTS:%=$(B)/%): tests/compat/released/binding.sh | lib $(B)/$(MODULE)
+$(BINDING_TESTS:%=$(B)/%): tests/compat/released/binding.sh | lib $(B)/$(MODULE) $(B)/evbus
 	@ln -sf $(abspath $<) $@
 
 $(TYPES_TESTS:%=$(B)/%): $(B)/types_%: tests/compat/released/types.sh | $(RB)/%/Makefile
