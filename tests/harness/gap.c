@@ -31,5 +31,6 @@ struct gap gap_read(const json_t *json)
     ck_assert(reason && reason[0]);
     ck_assert(cause && cause[0]);
     snprintf(gap.cause, sizeof gap.cause, "%s", cause);
+    gap.is_absence = strstr(reason, "read only the history") != NULL;
     return gap;
 }

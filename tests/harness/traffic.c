@@ -187,7 +187,8 @@ static int judge_lost(const struct traffic_thread *thread, const char *ranges,
     return lost;
 }
 
-/* TRAFFIC_MIXED: who is still reading the history when that is refused says so, besides. */
+/* Each break has one gap. With TRAFFIC_MIXED, a subscription also reports one if the history is
+ * refused while it reads, or if it has left its channel to catch up, as in check-outrun. */
 static void expect_gaps(enum traffic_promise promise, const struct gap *gaps, int count,
                         long breaks, bool from_the_start)
 {
@@ -197,13 +198,13 @@ static void expect_gaps(enum traffic_promise promise, const struct gap *gaps, in
         ck_assert_msg(count == 0, "a gap was announced, though Redis kept all: %s", gaps[0].cause);
         return;
     }
-    int refused = 0;
+    int others = 0;
     for (int i = 0; i < count; i++)
-        if (promise == TRAFFIC_MIXED && !strcmp(gaps[i].cause, "refused"))
-            refused++;
+        if (promise == TRAFFIC_MIXED && (!strcmp(gaps[i].cause, "refused") || gaps[i].is_absence))
+            others++;
         else
             ck_assert_str_eq(gaps[i].cause, causes[promise]);
-    ck_assert_int_eq(count - refused, breaks + (promise == TRAFFIC_UNKEPT && from_the_start));
+    ck_assert_int_eq(count - others, breaks + (promise == TRAFFIC_UNKEPT && from_the_start));
 }
 
 void traffic_expect_promise(struct traffic *traffic, struct peer *peer,
