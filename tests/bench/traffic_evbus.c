@@ -144,6 +144,7 @@ int main(int argc, char **argv)
     if (traffic->jobs == TRAFFIC_CHAINED)
         finish(bus, total);
     await_acknowledgements();
+    must(evbus_close(bus, WAIT_MS), "closing"); /* reads the replies to the acknowledgements */
     evbus_unsubscribe(sub);
     for (int i = 0; i < traffic->groups; i++)
         evbus_unsubscribe(unrelated[i]);
