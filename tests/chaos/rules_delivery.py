@@ -8,7 +8,7 @@ from math import inf
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_loss_excused, is_owed,
                    is_promised, jumps, may_be_lost, met_setback, ordered_groups, overlaps, published_events,
                    retention_passed, rollback_spans, rollbacks, setbacks, stream_of, survived, teams, was_trimmed)
-from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Gap, Position, Run, Subscription
+from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Gap, Position, Process, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
 IN_TRANSIT_SECONDS = 0.25  # A live message on a channel that the process has already can be that old.
@@ -216,6 +216,11 @@ def may_repeat_refusal(run: Run, gap: Gap) -> bool:
                and any(sub.matches(event) for sub in members) for event in run.events.values())
 
 
+def may_abandon_recovery(process: Process, gap: Gap) -> bool:
+    """The bus was closing after an outage, so a subscription may not have caught up."""
+    return process.closing <= gap.at and any(process.connected < at < gap.at for at in process.mode_changes)
+
+
 def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
     """A gap names something that happened."""
     first_outage = min((begin for begin, _ in run.outages), default=inf)
@@ -224,7 +229,8 @@ def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
         for gap in process.gaps:
             # "outage" also covers the time before the first connection.
             possible = {"trimmed": any(run.trims.values()), "rolled-back": first_outage < gap.at, "outage": True,
-                        "dropped": may_drop or may_repeat_refusal(run, gap)}
+                        "dropped": may_drop or may_repeat_refusal(run, gap),
+                        "limit": may_abandon_recovery(process, gap)}
             if not possible.get(gap.cause):
                 yield Finding(f"{process.name} reported a gap with the cause {gap.cause}", [process])
 

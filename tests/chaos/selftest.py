@@ -163,6 +163,7 @@ PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume"
 PREFETCHED = [line + " size=1" * line.startswith("w.1 1 subscribe") for line in JOBS] + publish(3, 4, "job")
 SET_BACK = ["d.1 2.5 subscribe new t.* 0 none -", "d.1 3.5 confirmed new", *step(3.4, -2),
             *call("d.1", 4, "new", 1), *call("d.1", 4.2, "new", 2)]
+MODE_CHANGE = "c.1 5 system evbus.mode {}"
 CONNECTS_LATE = [f"-d.1 {tenth / 10} tick" for tenth in range(35)]
 PAST_EVENT = ["d.1 2.5 subscribe new t.* 0 none -", *call("d.1", 4, "new", 1), *call("d.1", 4.2, "new", 2)]
 FULL = JOBS + operate(2, "limit") + publish(3, 4, "job") + attempt("w.1", 4.1, 1, "succeed", seconds=2)
@@ -431,6 +432,9 @@ CASES: list[tuple[str, list[str], str]] = [
     ("only the old master had trimmed an event", TRIMMED_LATER + ["journal 3.9 trimmed 0 3000-2"], ""),
     ("neither master had trimmed an event", TRIMMED_LATER, "remote-delivery"),
     ("a gap without a fault", [gap(1, 4, "trimmed")], "gaps-have-a-cause"),
+    ("closing ends a recovery", [MODE_CHANGE, gap(4, 5, "limit")] + closed("c.1", 6), ""),
+    ("a recovery ends without closing", [MODE_CHANGE, gap(4, 5, "limit")], "gaps-have-a-cause"),
+    ("closing reports a gap without an outage", [gap(4, 5, "limit")] + closed("c.1", 6), "gaps-have-a-cause"),
     ("a rollback within the window", LOST, "acknowledged-is-kept"),
     ("a rollback without a window", LOST + NO_WINDOW, ""),
     ("a rollback despite replicas", LOST + NO_WINDOW + ["p.1 0 setting publish.replicas 1"], "acknowledged-is-kept"),
