@@ -34,8 +34,7 @@ START_TEST(jobs_wait_for_the_quota)
     must(server_command(server, "CONFIG SET min-replicas-to-write 1") == 0);
     for (int i = 0; i < JOBS; i++)
         bus_publish(shop, "order.paid", "1");
-    EXPECT_SOON(strstr(read_health(shop), error));
-    expect_text(output, "\"status\":\"degraded\"");
+    EXPECT_SOON(strstr(read_health(shop), "\"status\":\"degraded\"") && strstr(output, error));
     expect_text(output, "raise the provider's quota");
 
     must(server_command(server, "CONFIG SET min-replicas-to-write 0") == 0);
