@@ -37,7 +37,7 @@ function currentInput() {
   return input && (input.isInHandler || input.handle !== null) ? input : undefined;
 }
 
-/** The event of an untracked handler, until its first await. The library needs it to name a cycle. */
+/** The event of an untracked handler, until its first await. It determines the correlation id. */
 const trigger = { delivery: /** @type {Delivery | undefined} */ (undefined) };
 
 module.exports = { currentInput, forgetSubscription, handleInput, trigger };

@@ -199,25 +199,6 @@ test('a burst beyond the configured backlog is logged', async () => {
   assert.match(logger.lines.join(), /row/);
 });
 
-for (const isCycle of [true, false])
-  test(`an overflow is blamed on ${isCycle ? 'a handler that feeds itself' : 'no cycle of a producer'}`, async () => {
-    const logger = recorder();
-    const small = new Bus({ 'queue.size': 100 }, { logger });
-    let published = 0;
-    const publishTwice = () => {
-      for (let i = 0; i < 2 && published < 3000; i++) small.publish('row', published++);
-    };
-    small.on('row', isCycle ? publishTwice : () => setImmediate());
-    publishTwice();
-    while (published < 3000) {
-      await setImmediate();
-      if (!isCycle) (publishTwice(), publishTwice());
-    }
-    await small.close();
-    assert.match(logger.lines.join(), /dropped/);
-    assert.equal(logger.lines.join().includes('in a cycle (row)'), isCycle);
-  });
-
 test('a copy of an event has its fields and data', async () => {
   const events = bus.subscribe('order', { limit: 1 });
   bus.publish('order', { id: 7 }, { ttl: 1500.5, attributes: { n: 1 } });
