@@ -6,6 +6,10 @@ enum {
     PERIOD_MIN_US = 10000,      /* a shorter period would measure single bursts */
     ROUND_TRIP_MAX_US = 250000, /* so that a window holds at most a second of work */
     HOLD_US = EVB_PREFETCH_HOLD_MS * 1000,
+    /* A lost connection may mean that the window exceeded client-output-buffer-limit, so the window
+     * stays below a quarter of its size for this long. */
+    /* A lost connection may mean that the window exceeded client-output-buffer-limit, so the window
+     * stays below a quarter of its size for this long. */
     CEILING_US = 60000000
 };
 

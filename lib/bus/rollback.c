@@ -8,8 +8,10 @@
 enum {
     WAIT_MS = 3000, /* more than the default reconnect.backoff.max of the publishers */
     LOOK_MS = 250,
+    /* The latest messages that a bus remembers, to check whether resent events have replaced those
+     * that a rollback removed. A rollback that reaches back further is always a gap. */
     RECEIPTS = 32768,
-    SHARDED_RECEIPTS = 4096
+    SHARDED_RECEIPTS = 4096 /* for each partition of a sharded Cluster */
 };
 
 struct rollback {

@@ -1,8 +1,11 @@
 /* laps.c - see laps.h. */
 #include "redis/history/laps.h"
 
-enum { LIVE_EVENTS_MIN = 8 };             /* in a lap; fewer are no load worth avoiding */
-enum { LOSSES_MAX = 8, RETRY_LAPS = 40 }; /* two minutes, and ten */
+enum { LIVE_EVENTS_MIN = 8 }; /* in a lap; fewer are no load worth avoiding */
+/* Leaving the channel does not help if Redis, the round trip or other channels limit the pace. The
+ * bus therefore returns after LOSSES_MAX laps of lost ground (two minutes), and tries again every
+ * RETRY_LAPS (ten minutes). */
+enum { LOSSES_MAX = 8, RETRY_LAPS = 40 };
 
 void evb_laps_note_room(struct evb_laps *laps, bool has_room, int64_t now_ms)
 {
@@ -28,7 +31,7 @@ static bool was_idle(const struct evb_laps *laps, const struct evb_lap_mark *end
 /* An outrun reader may have the link to itself. Beside live events, it would have half of it. */
 static bool lacks_bandwidth(const struct evb_laps *laps, uint64_t read, uint64_t added)
 {
-    uint64_t needed = added + added / 8;
+    uint64_t needed = added + added / 8; /* with a smaller lead, catching up would take hours */
     if (laps->verdict == EVB_LAP_OUTRUN)
         return read / 2 < needed;
     return read < needed && laps->live_events >= LIVE_EVENTS_MIN &&

@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum { EVB_LAP_MS = 15000 };
+enum { EVB_LAP_MS = 15000 }; /* outlasts a brief burst */ /* outlasts a brief burst */
 
 struct evb_lap_mark { /* taken after a page */
     int64_t now_ms;   /* monotonic */

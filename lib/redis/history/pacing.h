@@ -9,7 +9,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { EVB_PACING_MS = 250, EVB_PACING_MAX_BYTES = 4 << 20, EVB_PIPELINE_DEPTH = 4 };
+enum { EVB_PACING_MS = 250, EVB_PACING_MAX_BYTES = 4 << 20 };
+/* A grown window is split into this many pages and spread over the round trip, so that Redis, the
+ * link and the handler work at the same time. */
+enum { EVB_PIPELINE_DEPTH = 4 };
 
 struct evb_transfer {      /* of one reply */
     int64_t bytes;         /* including the reader's replies that were ahead of it */

@@ -1,14 +1,30 @@
-/* read_queue.c - see read_queue.h. DESIGN.md gives the reasons for the constants. */
+/* read_queue.c - see read_queue.h. */
 #include "redis/history/read_queue.h"
 #include "base/clock.h"
 #include "base/minmax.h"
 #include "event/event.h"
 #include <string.h>
 
-enum { READS_MIN = 4, SHARERS_MAX = 1024, CANDIDATES_MAX = 4096 };
-enum { FIRST_BYTES = 32 << 10, CUT_MS = 60000, VOLUME_FACTOR = 8 };
+/* Commands in flight, plus one for each millisecond of the round trip. They keep Redis busy, and
+ * delay its other clients by only those pages. */
+enum { READS_MIN = 4 };
+/* A command serves up to SHARERS_MAX of the first CANDIDATES_MAX waiting reads, because the bus
+ * compares every row of the page with each of them. */
+enum { SHARERS_MAX = 1024, CANDIDATES_MAX = 4096 };
+/* The first budget of a shared page. A lost page may have exceeded client-output-buffer-limit, so
+ * the budget then returns to this, and stays there for CUT_MS after a second loss. */
+enum { FIRST_BYTES = 32 << 10, CUT_MS = 60000 };
+/* Readers share only if they have received similar amounts: under FIRST_BYTES, under this many
+ * times as much, and so on. Otherwise a large backlog would fill every page. */
+enum { VOLUME_FACTOR = 8 };
+/* The link is full if a page takes longer to arrive than these round trips plus this time. */
 enum { FULL_LINK_ROUND_TRIPS = 4, FULL_LINK_US = 20000 };
+/* On a full link, the turns that a reader leaves to one with the same pattern that can reach it in
+ * that time. Otherwise they would keep their distance, and never share. */
 enum { DEFERRALS_MAX = 32 };
+/* A read with over OVERTAKE_FACTOR times the room of the first one may overtake, once in
+ * OVERTAKE_INTERVAL commands. From a distant server it then gets a page in each round trip, while
+ * the others lose at most one turn in each interval. */
 enum { OVERTAKE_FACTOR = 8, OVERTAKE_INTERVAL = 16 };
 enum { WILDCARDS_MAX = 8 }; /* with one literal prefix; filter.lua does not apply more */
 
