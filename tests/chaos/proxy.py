@@ -29,11 +29,11 @@ listen redis
 class Proxy(Replicated):
     child: subprocess.Popen[bytes] | None = None
 
-    def start(self, wait_permission: str) -> None:
+    def start(self) -> None:
         program = shutil.which("haproxy", path=os.environ["PATH"] + ":/usr/sbin")
         if not program:
             raise SetupError('HAProxy is not installed: run "make deps-all"')
-        master, replica = self.add_pair(wait_permission)
+        master, replica = self.add_pair()
         self.port, self.admin = self.ports.take(), self.ports.take()
         (self.folder / "haproxy.cfg").write_text(
             CONFIG.format(host=HOST, port=self.port, admin=self.admin, master=master.port, replica=replica.port))

@@ -115,7 +115,7 @@ def run_plan(plan: Plan, folder: Path, current: Path, released: Path) -> None:
     fleet = Fleet(plan, journal, topology.settings, current, released)
     links = []
     try:
-        topology.start("+wait" if "replicas" in plan.features else "")
+        topology.start()
         for link in {role.link for role in plan.roles.values() if role.link}:
             links.append(start_link(folder, link, topology.client_ports()))
         exercise(fleet, History(topology, journal))

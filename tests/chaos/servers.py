@@ -163,7 +163,7 @@ class Topology:
         self.servers.append(Server(self.folder, self.ports.take(), lines, clock=self.clock))
         return self.servers[-1]
 
-    def start(self, wait_permission: str) -> None:
+    def start(self) -> None:
         self.shards = [Shard(self.add_server("appendonly yes", "appendfsync no"))]
         self.settings.update({"redis.host": HOST, "redis.port": str(self.servers[0].port)})
 
@@ -202,8 +202,8 @@ class Topology:
 class Replicated(Topology):
     """A master and one replica. After a failover, the old master accepts events until it is demoted."""
 
-    def add_pair(self, wait_permission: str) -> tuple[Server, Server]:
-        master, replica = (self.add_server(*REPLICATION, permissions=wait_permission) for _ in range(2))
+    def add_pair(self) -> tuple[Server, Server]:
+        master, replica = (self.add_server(*REPLICATION) for _ in range(2))
         replica.call("REPLICAOF", HOST, master.port)
         self.shards = [Shard(master, replica)]
         return master, replica
@@ -223,8 +223,8 @@ class Replicated(Topology):
 
 
 class Sentinel(Replicated):
-    def start(self, wait_permission: str) -> None:
-        master, replica = self.add_pair(wait_permission)
+    def start(self) -> None:
+        master, replica = self.add_pair()
         config = [f"sentinel monitor mymaster {HOST} {master.port} 1",
                   "sentinel down-after-milliseconds mymaster 600000",
                   f"sentinel known-replica mymaster {HOST} {replica.port}"]
@@ -252,10 +252,9 @@ def slot_of(partition: str) -> int:
 
 class Cluster(Topology):
     MODE = {"cluster.patterns": "yes"}
-    PERMISSIONS = ["+spublish"]
 
-    def start(self, wait_permission: str) -> None:
-        permissions = " ".join([*map(documented_acl, self.PERMISSIONS), wait_permission])
+    def start(self) -> None:
+        permissions = documented_acl("+cluster|slots")
         for _ in range(6):
             bus_port = self.ports.take()
             self.add_server(*REPLICATION, "cluster-enabled yes", f"cluster-port {bus_port}",
@@ -319,7 +318,6 @@ class Cluster(Topology):
 
 class Unsharded(Cluster):
     MODE = {"cluster.sharding": "no"}
-    PERMISSIONS = ["+cluster|slots"]
 
     def partition_of(self, event_type: str) -> str:
         return "0"

@@ -228,9 +228,9 @@ refusals() {
     run 4 "$B/evbus" -s "$work/b" -a pw --user bob -v pub order.paid
     run 4 "$B/evbus" -s "$work/b" -a pw --user bob -v sub 'order.*'
     run 0 $cli acl dryrun bob publish evbus:events:order.paid 1
-    # the role that the page recommends can publish and subscribe, and nothing that it tries is refused
+    # the ACL that the page recommends can publish and subscribe, and nothing that it tries is refused
     # shellcheck disable=SC2016 # backquotes are Markdown
-    read -ra grant <<<"$(sed -n '/^ACL SETUSER pubsub /,/^```/{/^```/q;p}' man/evbus_acl.7.md | tr '\n' ' ')"
+    read -ra grant <<<"$(sed -n '/^ACL SETUSER app on >secret resetkeys/,/^```/{/^```/q;p}' man/evbus_acl.7.md | tr '\n' ' ')"
     # shellcheck disable=SC2086 # cli is several words
     run 0 $cli acl setuser bob "${grant[@]:3}" '>password' '&evbus:events:task.*'
     run 0 $cli acl log reset

@@ -59,7 +59,7 @@ class Trial:
         names = ["events:*", "inbox:*", *(f"events:{stage.name}.*" for stage in self.application.stages.values())]
         channels = " ".join(f"&{prefix}{name}" for name in names)
         persistence = ["appendonly yes", "appendfsync no"] * (self.cell.circumstance == "restart")
-        self.redis = self.topology.add_server(*REPLICATION, *persistence, permissions=f"{channels} +wait")
+        self.redis = self.topology.add_server(*REPLICATION, *persistence, permissions=channels)
         if "publish.replicas" in settings:
             replica = self.topology.add_server(*REPLICATION, f"replicaof {HOST} {self.redis.port}")
             Shard(self.redis, replica).await_replication()

@@ -30,12 +30,12 @@ static evbus *open_with(const char *key, const char *value)
                       outbox_bytes, key, value, NULL);
 }
 
-/* Redis 6.2 has no permissions for the subcommands of the manual's ACL. */
+/* Without INFO, the scripts must count what they add to a full Redis. */
 static void start(void)
 {
     server = server_start("maxmemory-policy noeviction");
-    if (server_command(server, manual_rules("app")) != 0)
-        set_user("app", "on >secret allkeys resetchannels &evbus:* +@all");
+    make_user("app");
+    set_user("app", server_is_redis_6() ? "+client|setname +client|tracking" : "-info");
     set_user("app", "&evbus:events:job.*");
     recorder_init(&seen);
     outbox_bytes = "64MiB";

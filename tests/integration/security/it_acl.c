@@ -63,7 +63,7 @@ END_TEST
 START_TEST(the_roles_of_the_manual)
 {
     atomic_int jobs = 0, ordered = 0, seen = 0;
-    begin("pubsub");
+    begin("app");
     make_user("operator");
     set_user("operator", "&evbus:events:job.*");
     evbus *admin = open_as("operator", "bus.name", "admin");
@@ -72,7 +72,7 @@ START_TEST(the_roles_of_the_manual)
                       NULL);
     ck_assert_int_ge(evbus_group_limit(admin, "job.*", "p", 100, suite_patience(SOON)), 0);
 
-    bus = open_as("pubsub", "bus.name", "shop");
+    bus = open_as("app", "bus.name", "shop");
     expect_subscribed(bus_subscribe(bus, "job.run", "durable=d", handle_count, &seen), NULL);
     expect_published("job.run", NULL);
     expect_count(&jobs, 1, SOON);

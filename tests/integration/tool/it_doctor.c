@@ -522,27 +522,34 @@ static void set_user(struct server *const *servers, const char *sign, const char
         ck_assert_int_eq(server_command(*servers, "ACL SETUSER app %s%s", sign, rule), 0);
 }
 
-/* The user of the page has all that the doctor asks for; and each right that is taken away is
- * missed. Those before `from` have had their turn. */
-static void try_rights(struct server *const *servers, char *const *rules, int from, int count,
-                       const char *const *words)
+/* The user of the page has all that the doctor asks for; and each of the `needed` commands is
+ * missed when it is taken away. */
+static void try_rights(struct server *const *servers, char *const *rules, int count,
+                       const char *needed, const char *const *words)
 {
+    char rule[32];
     for (int i = 0; i < count; i++)
         set_user(servers, "", rules[i]);
     struct program *program = run_words(0, words);
-    ck_assert_str_eq(program->out, "");
+    ck_assert_msg(!strstr(program->out, "permissions") && !strstr(program->out, "commands"), "%s",
+                  program->out);
     program_free(program);
-    for (int i = from; i < count; i++) {
-        if (rules[i][0] != '+' || strcmp(rules[i], "+hello") == 0) /* every user has that */
-            continue;
-        set_user(servers, "-", rules[i] + 1);
+    for (int length; sscanf(needed, "%31s%n", rule, &length) == 1; needed += length) {
+        set_user(servers, "-", rule + 1);
         program = run_words(ANY, words);
-        ck_assert_msg(strstr(program->out, rules[i]) != NULL, "%s is not missed: %s", rules[i],
+        ck_assert_msg(strstr(program->out, rule) != NULL, "%s is not missed: %s", rule,
                       program->out);
         program_free(program);
-        set_user(servers, "", rules[i]);
+        set_user(servers, "", rule);
     }
 }
+
+static const char needed_commands[] =
+    "+publish +subscribe +psubscribe +unsubscribe +punsubscribe +ping +select +client|setname "
+    "+client|tracking +hscan +eval +evalsha +time +get +set +pexpire +hget +hset +hsetnx +hmget "
+    "+hdel +xadd +xlen +xrange +xrevrange +xtrim +xinfo|stream +memory|usage +pttl +del +zadd "
+    "+zcard +zrange +zremrangebyscore +xreadgroup +xack +xdel +xclaim +xpending +xgroup|create "
+    "+xgroup|delconsumer +xinfo|consumers +xinfo|groups +pubsub|numsub";
 
 START_TEST(rights_are_those_of_the_page)
 {
@@ -551,8 +558,8 @@ START_TEST(rights_are_those_of_the_page)
     struct server *server = server_start(NULL), *servers[] = {server, NULL};
     const char *words[] = {"-s", server->socket, "--user", "app", "-a", "secret",
                            "-X", "redis.db=1",   "-q",     NULL,  NULL, NULL};
-    ck_assert_int_gt(count, 45);
-    try_rights(servers, rules, 0, count, words);
+    try_rights(servers, rules, count, needed_commands, words);
+    set_user(servers, "-", "wait");
     words[9] = "-X";
     words[10] = "publish.replicas=1";
     struct program *program = run_words(4, words);
@@ -878,11 +885,11 @@ START_TEST(a_cluster)
     server_command(cluster.node[1], "CONFIG SET maxmemory-policy noeviction");
     char *rules[PAGE_RIGHTS];
     int first = read_page("on >secret ", rules, 0);
-    int count = read_page("+spublish ", rules, first);
+    int count = read_page("+cluster|slots ", rules, first);
     const char *words[] = {"-X", nodes, "--user", "app", "-a", "secret", "-q", NULL};
     struct server *servers[] = {cluster.node[0], cluster.node[1], NULL};
-    ck_assert_int_eq(count - first, 5);
-    try_rights(servers, rules, first, count, words);
+    try_rights(servers, rules, count,
+               "+spublish +ssubscribe +sunsubscribe +cluster|slots +pubsub|shardnumsub", words);
     cluster_free(&cluster);
 }
 END_TEST

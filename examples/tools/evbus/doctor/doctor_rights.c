@@ -35,7 +35,7 @@ enum {
     UNSHARDED = 4 /* a bus with sharding does not send it */
 };
 
-/* The list of evbus_acl(7). In a command, K is a key, C that of a claim, G that of the groups, E a
+/* The commands that the library needs. K is a key, C that of a claim, G that of the groups, E a
  * channel of events or a pattern, I an inbox and N the database. */
 static const struct right {
     const char *rule;
