@@ -2,6 +2,7 @@
 cmake_minimum_required(VERSION 3.18)
 project(evbus LANGUAGES C)
 
+find_package(Iconv REQUIRED)
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(EVBUS_NEEDS REQUIRED IMPORTED_TARGET hiredis>=0.14 libevent openssl)
 
@@ -31,7 +32,7 @@ target_compile_definitions(evbus PRIVATE _GNU_SOURCE _FILE_OFFSET_BITS=64 EVB_VE
 target_compile_options(evbus PRIVATE -iquote${top}/lib -ffunction-sections -fdata-sections PUBLIC -pthread)
 target_include_directories(evbus PUBLIC ${top}/include)
 target_link_options(evbus PUBLIC -pthread)
-target_link_libraries(evbus PRIVATE PkgConfig::EVBUS_NEEDS)
+target_link_libraries(evbus PRIVATE PkgConfig::EVBUS_NEEDS Iconv::Iconv)
 
 try_compile(EVBUS_HAS_ATOMICS ${CMAKE_CURRENT_BINARY_DIR} ${CMAKE_CURRENT_SOURCE_DIR}/atomics.c)
 if(NOT EVBUS_HAS_ATOMICS)

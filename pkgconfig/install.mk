@@ -40,7 +40,7 @@ make_folders = $(REFUSE)umask 022 && mkdir -p $(foreach d,$1,$(call to,$d))
 install_template = sed -e 's|@VERSION@|$(VERSION)|' $3 pkgconfig/$1.in >$(call to,$2/$1) && chmod 644 $(call to,$2/$1)
 PC_VALUES = -e 's|@PREFIX@|$(PREFIX)|' $(foreach v,INCLUDEDIR LIBDIR,-e 's|@$v@|$(call under_prefix,$($v))|')
 CMAKE_VALUES = $(foreach v,INCLUDEDIR LIBDIR CMAKEDIR SO,-e 's|@$v@|$($v)|') \
-	-e 's|@ATOMIC_LIBS@|$(filter -latomic,$(shell cat $(B)/deps.ok))|'
+	-e 's|@SYSTEM_LIBS@|$(filter -latomic -liconv,$(shell cat $(B)/deps.ok))|'
 
 install-lib: lib
 	$(call make_folders,$(INCLUDEDIR) $(LIBDIR) $(PKGCONFIGDIR) $(CMAKEDIR))

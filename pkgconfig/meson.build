@@ -4,6 +4,7 @@ evbus_top = meson.current_source_dir() / '..'
 evbus_in_top = ['sh', '-c', 'cd "$0" && eval "$1"', evbus_top]
 evbus_needs = [
   dependency('hiredis', version: '>=0.14'),
+  dependency('iconv'),
   dependency('libevent'),
   dependency('openssl'),
   dependency('threads'),

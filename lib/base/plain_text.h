@@ -13,7 +13,7 @@ size_t evb_text_write_point(char *out, uint32_t point);
 /* Recognizes UTF-16 by its byte-order mark, or by the zero byte of an ASCII character. */
 bool evb_utf16_detect(const unsigned char *bytes, size_t length, bool *big);
 /* Converts to UTF-8 and returns the end in `out`. NULL: the input is not valid UTF-16 (RFC 2781
- * section 2.2), or contains a NUL. */
+ * section 2.2), contains a NUL, or iconv(3) has no converter for it. */
 char *evb_utf16_read(const unsigned char *bytes, size_t length, bool big, char *out);
 
 /* The length in bytes of the blank at the start of `text`, or at the end of its `length` bytes; 0:

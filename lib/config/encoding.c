@@ -30,7 +30,9 @@ int evb_utf8_from_file(const char *path, char **text, size_t *length)
     *length = end ? (size_t)(end - out) : *length / 2 * EVB_UTF8_PER_UNIT;
     return end ? 0
                : evb_fail(EVBUS_EINVAL,
-                          "%s: begins as UTF-16 but is not valid UTF-16; save it in UTF-8", path);
+                          "%s: begins as UTF-16 but is invalid, or iconv(3) cannot convert it; "
+                          "save it in UTF-8",
+                          path);
 }
 
 static size_t padding_at(const char *text)

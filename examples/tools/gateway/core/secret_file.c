@@ -23,8 +23,8 @@ static int split(const char *path, char *bytes, size_t length, evb_line_fn take,
         return secret_file_fail(path, ": out of memory");
     int error = evb_utf16_read((unsigned char *)bytes, length, big, text)
                     ? evb_lines_split(text, take, user)
-                    : secret_file_fail(
-                          path, ": begins as UTF-16 but is not valid UTF-16; save it in UTF-8");
+                    : secret_file_fail(path, ": begins as UTF-16 but is invalid, or iconv(3) "
+                                             "cannot convert it; save it in UTF-8");
     OPENSSL_cleanse(text, size);
     free(text);
     return error;
