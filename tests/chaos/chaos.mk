@@ -10,7 +10,7 @@ $(B)/chaos-process: tests/chaos/process.c $(B)/libevbus.a
 	$(call say,LD)$(CC) $(PROGRAM_CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) -pthread
 
 $(RB)/%/chaos-process: tests/chaos/process.c $(RB)/%/build/libevbus.so
-	$(call released_member,$(@D)/include,$(@D)/build) -pthread $(if $(filter 0.1.0,$*),-DRELEASED)
+	$(call released_member,$(@D)/include,$(@D)/build) -pthread
 
 $(B)/chaos-detour.so: tests/chaos/detour.c $(call setting_files,CC)
 	$(call say,LD)$(CC) $(STD) $(WARN) -O1 -fPIC -shared -o $@ $<
@@ -38,7 +38,7 @@ chaos-sanitized:
 
 chaos: $(CHAOS_PROGRAMS) $(if $(filter asan,$(WITH)),chaos-sanitized) \
 		$(if $(filter outrun,$(WITH)),$(B)/outrun_chaos-process) \
-		$(patsubst %,$(RB)/%/chaos-process,$(filter $(LATER_RELEASES),$(WITH)))
+		$(patsubst %,$(RB)/%/chaos-process,$(filter $(NEWEST_RELEASE),$(WITH)))
 	@$(CHAOS) $(if $(LOGS),--logs '$(LOGS)') $(SEED_OPTIONS)
 
 # Seeds 3, 21 and 1029 have one server, 4 a Sentinel, 17 a sharded Cluster and 10019 an unsharded one.

@@ -83,10 +83,6 @@ class Fleet:
         for role, count in before.items():
             self.await_line(role, line, count=count + 1)
 
-    def upgraded(self) -> list[str]:
-        """The roles that run the library under test now."""
-        return [role for role in self.children if self.starts[role] > self.plan.roles[role].released_starts]
-
     def await_ticks(self, count: int) -> None:
         for role, before in [(role, self.log(role).count(b" tick ")) for role in self.children]:
             self.await_line(role, b" tick ", count=before + count)

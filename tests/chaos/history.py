@@ -8,7 +8,6 @@ from logs import Journal
 from plan import QUOTE, TYPES
 from servers import Server, Shard, Topology
 
-FIRST_STORED_LETTER = 10 ** 15  # the sequence numbers of dead letters that are stored when they are published
 # One call describes all keys of a master, so that none expires or changes meanwhile.
 DESCRIBE_KEYS = """#!lua flags=no-writes,allow-cross-slot-keys
 local keys = {}
@@ -66,12 +65,7 @@ class History:
                 self.journal.write(word, event_id, f"{milliseconds}-{number}")
 
     def record_dead_letters(self, master: Server, partition: str) -> None:
-        """Those in the store, and those of released members that have not been imported yet."""
-        entries = master.call("XRANGE", key_of(partition), "-", "+")
-        published = [json.loads(fields[3]) for _, fields in entries if fields[1].endswith(".dead")]
-        envelopes = [envelope for envelope in published if envelope["seq"] < FIRST_STORED_LETTER]
-        envelopes += stored_letters(master, partition)
-        for letter in {envelope["eventId"]: envelope for envelope in envelopes}.values():
+        for letter in stored_letters(master, partition):
             name = f"dead/{letter['attrs']['dead.group']}/{letter['attrs']['dead.id']}"
             self.journal.write("stored", name, letter.get("position", "0-0"))
             self.journal.write("burier", name, letter.get("source", "-"))

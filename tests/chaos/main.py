@@ -8,11 +8,9 @@ from facts import rollbacks
 from logs import read_run
 from plan import TOPOLOGIES, make_plan, topology_of
 from run import run_plan
-from seeds import PROGRAMS, RELEASES, SeededTest, main
-from system import SetupError
+from seeds import PROGRAMS, SeededTest, main
+from system import RELEASE, SetupError
 from verdict import describe, judge
-
-RELEASED = PROGRAMS[RELEASES[-1]]
 
 
 def report(folder: Path) -> bool:
@@ -30,13 +28,10 @@ def report(folder: Path) -> bool:
 
 
 def run_seed(seed: int, library: str, folder: Path) -> bool:
-    plan = make_plan(seed, jobs=library != "0.1.0", options=library not in RELEASES[:RELEASES.index("0.5.0")])
-    if library == "0.1.0":  # Every process runs it as the library under test, so nothing is excused.
-        for role in plan.roles.values():
-            role.released_starts = 0
+    plan = make_plan(seed)
     (folder / "plan").write_text(str(plan))
     try:
-        run_plan(plan, folder, PROGRAMS[library], RELEASED)
+        run_plan(plan, folder, PROGRAMS[library], PROGRAMS[RELEASE])
     except (SetupError, OSError) as error:
         print(f"FAIL seed {seed}: no verdict, because the test itself failed: {error}\n{plan}")
         return False

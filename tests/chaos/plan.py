@@ -28,9 +28,9 @@ FEATURES = {
     "outbox-file": 0.6, "replicas": 0.4, "small-history": 0.2, "small-outbox": 0.2, "mixed-sizes": 0.4,
     "released": 0.25, "acl": 0.3, "wire-formats": 0.2,
 }
-# Those that 0.1.0 lacks. Each has its own event type, and only roles that never run a release take part.
+# Each of these has its own event type.
 JOB_FEATURES = {"retries": 0.6, "timeouts": 0.35, "pause": 0.25, "purge": 0.25, "limit": 0.35, "dedup": 0.3}
-EXPLICIT_SEEDS = (0, 2, 4)  # modulo 5: these also use ack=explicit, which 0.1.0 lacks too
+EXPLICIT_SEEDS = (0, 2, 4)  # modulo 5: these also use ack=explicit
 # Some runs on one server have no history, and then only these features.
 WITHOUT_HISTORY = ("dropping", "relay", "requests", "coalescing", "small-outbox", "mixed-sizes", "acl", "wire-formats")
 WIRE_FORMATS = ({"wire.format": "cloudevents"}, {"wire.time": "unix", "wire.data": "payload"},
@@ -111,8 +111,7 @@ def topology_of(seed: int) -> str:
 class Planner:
     def __init__(self, seed: int) -> None:
         self.seed, self.random, self.topology = seed, Random(seed), topology_of(seed)
-        impossible = {"single": "replicas", "cluster": "ordered-group", "unsharded": "released",
-                      "proxy": "released"}.get(self.topology)
+        impossible = {"single": "replicas", "cluster": "ordered-group"}.get(self.topology)
         self.features = [name for name, p in FEATURES.items() if self.chance(p) and name != impossible]
         if self.topology == "single" and self.chance(0.12):
             self.features = ["no-history"] + [name for name in self.features if name in WITHOUT_HISTORY]
@@ -127,24 +126,24 @@ class Planner:
     def seconds(self, least: float, most: float) -> float:
         return round(self.random.uniform(least, most), 1)
 
-    def plan(self, jobs: bool, options: bool) -> Plan:
+    def plan(self) -> Plan:
         self.add_roles()
         for name in PUBLISHERS:
             self.add_publisher(name)
         self.add_broadcast_subscriptions()
         self.add_shared_subscriptions()
         faults = self.faults()
-        if jobs and "no-history" not in self.features:
+        if "no-history" not in self.features:
             self.features += [name for name, p in JOB_FEATURES.items() if self.chance(p)]
             self.add_jobs()
             if "dedup" in self.features:
                 self.add_idempotent_publishers(faults)
-        if jobs and self.seed % 5 in EXPLICIT_SEEDS:
+        if self.seed % 5 in EXPLICIT_SEEDS:
             self.features.append("explicit")
             self.use_explicit_completion()
-        if jobs and "no-history" not in self.features:
+        if "no-history" not in self.features:
             self.extend(faults)
-            if options and self.seed >= FIRST_OPERATIONS_SEED:
+            if self.seed >= FIRST_OPERATIONS_SEED:
                 self.add_retries_and_late_group(faults)
                 # The two types need one partition, and a history with several blocks.
                 if self.topology != "cluster" and "small-history" not in self.features and \
@@ -164,16 +163,14 @@ class Planner:
             self.add_group_requests()
         if self.draws("slow-link", 0.25):
             link = Link("127.0.0.2", self.random.randint(20, 100))
-            for name in self.upgraded(PUBLISHERS + CONSUMERS, 6):
+            for name in self.some(PUBLISHERS + CONSUMERS, 6):
                 self.roles[name].link = link
         # A large event would exceed the limit by itself.
-        if {"small-history", "mixed-sizes", "released"} & {*self.features} == {"small-history"} and \
-                self.draws("byte-limit", 0.6):
+        if {"small-history", "mixed-sizes"} & {*self.features} == {"small-history"} and self.draws("byte-limit", 0.6):
             for role in self.roles.values():
                 del role.settings["history.max.events"]
                 role.settings["history.max.bytes"] = str(65536 * (12 if self.topology == "cluster" else 1))
-        if "released" not in self.features:  # The release loses events when a clock steps.
-            self.add_clock_steps(faults)
+        self.add_clock_steps(faults)
         if self.seed >= FIRST_OPERATIONS_SEED:
             self.add_operations(faults)
         # Their follow-ups would push all other events out of a small history.
@@ -197,12 +194,12 @@ class Planner:
         sub, delivery = f"{kind}-retrying", self.pick("loop", "workers key=all", "workers key=attr:k")
         command = (f"subscribe {sub} {self.shared_pattern()} 0 recover - {kind}={sub} "
                    f"retries={self.pick('2', 'forever', 'forever')} deliver={delivery}")
-        for name in self.upgraded(CONSUMERS, 2):
+        for name in self.some(CONSUMERS, 2):
             self.roles[name].commands.append(self.sometimes_explicit(command))
 
     def add_late_group(self, faults: list[Fault]) -> None:
         """Its members start together, and one may fail while they copy the history."""
-        pattern, names = self.shared_pattern(), self.upgraded(CONSUMERS, 3)
+        pattern, names = self.shared_pattern(), self.some(CONSUMERS, 3)
         key = "attr:k" if pattern == PATTERN else "none"
         command = f"subscribe late {pattern} 2 none - group=late from=all deliver=workers key={key}"
         extras = [self.process_fault(*names)] if self.chance(0.5) else []
@@ -228,8 +225,6 @@ class Planner:
 
         if self.draws("maxclients", 0.3):
             add(Fault("maxclients", PAID, 4.5, self.pick("groups", "groups", "all")))
-        if "released" in self.features:  # It neither warns about changed options nor keeps a backlog for days.
-            return
         if "ordered-group" in self.features and self.draws("changed-key", 0.3):
             for role in self.roles.values():
                 role.commands = [each.replace("key=attr:k", "key=type") if each.startswith("subscribe ordered ")
@@ -385,24 +380,23 @@ class Planner:
             self.subscribe(self.consumers(2, 3), "claim", self.pick(PAID, SENT),
                            "claim=claim deliver=workers key=none", 8)
 
-    def upgraded(self, names: tuple[str, ...], most: int) -> list[str]:
-        roles = [name for name in names if not self.roles[name].released_starts]
-        return self.random.sample(roles, self.random.randint(1, min(most, len(roles))))
+    def some(self, names: tuple[str, ...], most: int) -> list[str]:
+        return self.random.sample(names, self.random.randint(1, most))
 
     def add_job_group(self, name: str, kind: str, event_type: str, options: str, action: str, delay_ms: int = 5,
                       operation: str = "") -> None:
         pattern, key = event_type, "none"
         if event_type in JOB_PATTERNS and self.topology != "cluster" and self.chance(0.4):
             pattern, key = JOB_PATTERNS[event_type], "attr:k"
-        self.subscribe(self.upgraded(CONSUMERS, 3), name, pattern,
+        self.subscribe(self.some(CONSUMERS, 3), name, pattern,
                        f"group={name} deliver=workers key={key} {options}", delay_ms, action)
-        publishers = self.upgraded(PUBLISHERS, 2)
+        publishers = self.some(PUBLISHERS, 2)
         for publisher in publishers:
             role = self.roles[publisher]
             burst = 4 if "publish.coalesce" in role.settings else 1
             role.commands.append(f"flow {kind} {event_type} {70 * len(publishers) * burst} {burst} 0")
         if operation:
-            self.roles[self.upgraded(PUBLISHERS, 1)[0]].commands.append(f"operate {operation} {pattern} {name}")
+            self.roles[self.some(PUBLISHERS, 1)[0]].commands.append(f"operate {operation} {pattern} {name}")
 
     def add_jobs(self) -> None:
         if "retries" in self.features:
@@ -417,11 +411,11 @@ class Planner:
 
     def add_group_requests(self) -> None:
         """A burst of urgent requests takes the members longer than its timeout, so some expire in the group."""
-        for name in self.upgraded(CONSUMERS, 2):
+        for name in self.some(CONSUMERS, 2):
             self.subscribe([name], "quoting", QUOTE, "group=quoting deliver=workers key=none size=1", 25, "reply")
             if "explicit" in self.features and self.chance(0.7):
                 self.roles[name].commands[-1] = self.explicit_form(self.roles[name].commands[-1])
-        requester = self.roles[self.upgraded(PUBLISHERS, 1)[0]]
+        requester = self.roles[self.some(PUBLISHERS, 1)[0]]
         requester.commands += [f"flow request {QUOTE} 200 1 0", f"flow urgent {QUOTE} 700 5 0"]
 
     def add_chain_worker(self, name: str, link: Link | None) -> None:
@@ -454,7 +448,7 @@ class Planner:
             link = Link("127.0.0.3", self.random.randint(2, 20), self.random.randint(250, 500) * 1000)
         for name in "w1", "w2":
             self.add_chain_worker(name, link)
-        source = self.roles[self.upgraded(PUBLISHERS, 1)[0]]
+        source = self.roles[self.some(PUBLISHERS, 1)[0]]
         for kind, stages in CHAINS.items():
             source.commands.append(f"flow event {stages[0]} 800 4 0")
             actions = [*self.random.sample(("forward1", "forward3"), 2), "none"]
@@ -500,7 +494,7 @@ class Planner:
         """Replaces most handlers and queues, so that members of one group or name differ."""
         for role in self.roles.values():
             for index, command in enumerate(role.commands):
-                if command.startswith("subscribe") and not role.released_starts and self.chance(0.7):
+                if command.startswith("subscribe") and self.chance(0.7):
                     role.commands[index] = self.explicit_form(command)
 
     def explicit_form(self, command: str) -> str:
@@ -580,6 +574,5 @@ class Planner:
         return [Fault("calm", seconds=self.seconds(0.5, 1.5))] + faults
 
 
-def make_plan(seed: int, jobs: bool = True, options: bool = True) -> Plan:
-    """`jobs` allows the features that 0.1.0 lacks, and `options` those that 0.4.0 lacks."""
-    return Planner(seed).plan(jobs, options)
+def make_plan(seed: int) -> Plan:
+    return Planner(seed).plan()

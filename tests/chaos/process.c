@@ -1,8 +1,8 @@
 /*
  * process.c - one process of the chaos test: "process KEY=VALUE..." opens a bus with these
  * settings, takes commands from standard input and logs what happens to standard output. It uses
- * only the public API, so it also links against releases: RELEASED leaves out what 0.1.0 lacks.
- * logs.py describes the log. Commands:
+ * only the public API, so it also links against the newest release. logs.py describes the log.
+ * Commands:
  *   subscribe NAME PATTERN DELAY_MS ACTION QUEUE OPTIONS...
  *                 ACTION: none, relay (publish RELAY_TYPE), reply, flaky (fail some events),
  *                 job (fail some with reasons), hang (exceed timeout=), count (only log the id),
@@ -188,14 +188,11 @@ static void cancel(const evbus_event *event)
         free(id);
 }
 
-/* Cancels after the report, because a released library lets a cancellation overtake its event. */
-static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *cancels)
+static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
 {
-    (void)receivers;
+    (void)receivers, (void)user;
     record("report %s %d %d %s", evbus_event_id(event), outcome, error,
            or_dash(evbus_event_position(event)));
-    if (cancels && outcome == EVBUS_ACKED)
-        cancel(event);
 }
 
 static void record_publish(const evbus_event *event, const char *kind, int delay_ms)
@@ -219,8 +216,7 @@ static void publish(const char *kind, const char *type, size_t size)
     if (delay_ms)
         evbus_event_set_delay(event, delay_ms);
     if (strcmp(kind, "request") != 0) {
-        bool cancels = delay_ms && number % CANCEL_EVERY == 0;
-        result = evbus_publish_report(bus, event, 0, on_report, cancels ? bus : NULL);
+        result = evbus_publish_report(bus, event, 0, on_report, NULL);
     } else {
         char *id = strdup(evbus_event_id(event));
         result = evbus_request_async(bus, event, timeout, on_reply, id);
@@ -228,6 +224,8 @@ static void publish(const char *kind, const char *type, size_t size)
             free(id);
     }
     record("published %s %d", evbus_event_id(event), result);
+    if (result >= 0 && delay_ms && number % CANCEL_EVERY == 0)
+        cancel(event);
     evbus_event_unref(event);
 }
 
@@ -393,7 +391,6 @@ static int defer(const struct subscription *s, evbus_event *input)
     return s->grouped ? EVBUS_LATER : 0;
 }
 
-#ifndef RELEASED
 enum { HANG_MS = 1000, BACKLOG_LIMIT = 8, OFFER_MS = 100, OLD_OFFER = 15, MAX_OPERATORS = 2 };
 
 struct operator_state {
@@ -526,13 +523,6 @@ static void run_operators(void)
     for (int i = 0; i < operator_count; i++)
         run_operator(&operators[i]);
 }
-#else
-#define consume_explicitly  consume
-#define run_job(s, event)   (abort(), 0)
-#define offer(type, count)  abort()
-#define add_operator(words) abort()
-#define run_operators()     ((void)0)
-#endif
 
 static void work_slowly(void)
 {
@@ -623,7 +613,6 @@ static void *consume(void *user)
     return NULL;
 }
 
-#ifndef RELEASED
 static void *finish_event(void *event)
 {
     evbus_events_finish((evbus_event *[]){event}, 1);
@@ -669,7 +658,6 @@ static void *consume_explicitly(void *user)
     }
     return NULL;
 }
-#endif
 
 static bool is_healthy(void)
 {

@@ -184,11 +184,9 @@ def counters_agree(run: Run) -> Iterator[Finding]:
     for process in run.processes.values():
         events = [event for event in run.events.values() if event.publisher is process]
         evicted = sum(event.outcome == EVICTED for event in events)
-        # Follow-ups, requests, and due events that a released bus has taken have no delivery report.
+        # Follow-ups and requests have no delivery report.
         unreported = sum(event.kind == "follow-up" or event.kind == "request" and (0, event.id) not in event.replies
                          for event in events)
-        if process.released and process.settings.get("outbox.full") == "drop-oldest":
-            unreported += len(published_events(run, "scheduled"))
         for name, count, slack in ("evicted", evicted, unreported), ("gaps", len(process.gaps), 0), \
                 ("outbox_events", 0, 0):
             if not count <= process.statistics.get(name, count) <= count + slack:
@@ -224,7 +222,7 @@ def may_abandon_recovery(process: Process, gap: Gap) -> bool:
 def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
     """A gap names something that happened."""
     first_outage = min((begin for begin, _ in run.outages), default=inf)
-    may_drop = any("outbox.events" in process.settings for process in run.processes.values() if not process.released)
+    may_drop = any("outbox.events" in process.settings for process in run.processes.values())
     for process in run.processes.values():
         for gap in process.gaps:
             # "outage" also covers the time before the first connection.
@@ -333,7 +331,6 @@ def memory_is_bounded(run: Run) -> Iterator[Finding]:
         if sub.peak > int(sub.options.get("size", default)):
             yield Finding(f"{sub} queued {sub.peak} events", [sub.process])
     for process in run.processes.values():
-        due = len(published_events(run, "scheduled")) if process.released else 0  # It adds those to a full outbox.
         limit = int(process.settings.get("outbox.events", 100000))
         # With drop-oldest, publishers may add an eighth until the loop has dropped the oldest.
         slack = limit // 8 if process.settings.get("outbox.full", "drop-oldest") == "drop-oldest" else 0
@@ -341,7 +338,7 @@ def memory_is_bounded(run: Run) -> Iterator[Finding]:
         if rollback_spans(run) and any(event.kind == "follow-up" and event.publisher is process
                                        for event in run.events.values()):
             slack += limit  # Follow-ups cannot evict a failover window that is being resent.
-        if process.outbox_peak > limit + slack + due:
+        if process.outbox_peak > limit + slack:
             yield Finding(f"the outbox of {process.name} held {process.outbox_peak} events", [process])
 
 

@@ -17,8 +17,7 @@ SETTLING_TICKS = 30  # for a result or a timeout to be counted
 REFUSED_TICKS = 30  # to notice a closed connection and fail to open another; the backoff is at most a second
 SILENT_TICKS = 200  # longer than any takeover
 REPLICATION_SECONDS = 1  # by which a replica on a busy machine may lag before it is cut off
-# Of a job that had used up its attempts before it reached the member, in a release and now.
-EXHAUSTED_REASON = ("it was given out", "it reached the maximum")
+EXHAUSTED_REASON = "all attempts are used up"  # of a job that had no attempt left when it reached the member
 METRICS = {"received": ("events_received_total", "redis"), "replayed": ("events_received_total", "history"),
            "handled": ("events_handled_total", "ok"), "failed": ("events_handled_total", "failed"),
            "pulled": ("events_handled_total", "queue"), "group_dead": ("group_settled_total", "dead")}
@@ -142,7 +141,7 @@ def miscounts(counts: dict[str, int], bounds: dict[str, Bounds]) -> Iterator[str
 def counts_are_true(run: Run) -> Iterator[Finding]:
     """The statistics and metrics of received, handled and failed events and of dead letters agree with the logs."""
     for process in run.processes.values():
-        if process.released or not process.statistics:
+        if not process.statistics:
             continue
         for sub in process.subs.values():
             for problem in miscounts(sub.outcomes, outcome_bounds(run, sub)):
@@ -185,16 +184,15 @@ def figures_are_true(run: Run) -> Iterator[Finding]:
     """At the end, the list of groups and the members' metrics show no backlog, and the dead letters that Redis has."""
     if run.figures is None:
         return
-    imports = any(process.released for process in run.processes.values())  # Its letters are stored elsewhere at first.
     for team in teams(run, "group"):
         name = team[0].options["group"]
         listed: dict[str, object] = next((group for group in run.figures if group["group"] == name), {})
-        expected = {"waiting": 0, "in_hand": 0, "retrying": 0} | ({} if imports else {"dead": run.dead[name]})
+        expected = {"waiting": 0, "in_hand": 0, "retrying": 0, "dead": run.dead[name]}
         for figure, value in expected.items():
             if listed.get(figure) != value:
                 yield Finding(f"{name} is listed with {listed.get(figure)} {figure}, not {value}", members(team))
         for sub in team:
-            if sub.process.released or not survived(run, sub.process):
+            if not survived(run, sub.process):
                 continue
             for metric in "group_waiting_events", "group_in_hand_events":
                 gauge = sub.process.metrics.get((metric, name, sub.pattern))
@@ -207,7 +205,7 @@ def silences(run: Run, team: Team) -> Iterator[tuple[Event, Span]]:
     """When no handler of the team began although Redis had an event for it, with the event that waited longest."""
     calls = calls_of(team)
     first_calls = {call.event: call.begin for call in reversed(calls)}
-    if team[0].kind == "group" and not any(process.released for process in run.processes.values()):
+    if team[0].kind == "group":
         since = min(sub.confirmed for sub in team)
         first_calls = {event: inf for event in run.events.values() if event.id in run.stored and event.at > since
                        and team[0].matches(event) and f"dead/{team[0].options['group']}/{event.id}" not in run.letters
@@ -238,8 +236,7 @@ def stalled_is_not_healthy(run: Run) -> Iterator[Finding]:
     """A process does not stay healthy while one of its subscriptions makes no progress on a backlog."""
     unshared = [[sub] for sub in run.subs if sub.kind in ("plain", "from")]
     for team in unshared + teams(run, "group", "durable", "leader"):
-        if any(process.released for process in members(team)) or \
-                team[0].kind == "group" and operations_on(run, team, "pause"):
+        if team[0].kind == "group" and operations_on(run, team, "pause"):
             continue
         for event, (first, last) in silences(run, team):
             for sub in team:

@@ -58,7 +58,7 @@ def await_rest(fleet: Fleet, history: History) -> None:
         commands = history.topology.count_commands() - before
         history.journal.write("final_rate", round(commands / (time.monotonic() - began)))
         history.record_keys()
-        fleet.broadcast("groups", min(fleet.upgraded(), key=lambda role: bool(fleet.plan.roles[role].link)))
+        fleet.broadcast("groups", min(fleet.children, key=lambda role: bool(fleet.plan.roles[role].link)))
         fleet.broadcast("figures")
         if is_at_rest(read_run(history.journal.folder)):
             return
@@ -71,8 +71,7 @@ def hand_over(fleet: Fleet) -> None:
                        if " durable=" in command or " leader=" in command}.values())
     if not commands:
         return
-    newer = any(" ack=explicit" in command or " retries=" in command for command in commands)  # than the release
-    heir = next(name for name in CONSUMERS if not (newer and fleet.plan.roles[name].released_starts))
+    heir = CONSUMERS[0]
     fleet.start(heir, ["hurry"] + commands)
     fleet.send("p1", "probe")
     fleet.await_line("p1", b" done probe\n", count=2)

@@ -15,12 +15,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from plan import FIRST_PROXY_SEED
-from system import BUILD, releases_from, spawn
+from system import BUILD, RELEASE, spawn
 
-RELEASES = releases_from("0.1.0")
 PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process",
-            "outrun": BUILD / "outrun_chaos-process",
-            **{release: BUILD / "released" / release / "chaos-process" for release in RELEASES}}
+            "outrun": BUILD / "outrun_chaos-process", RELEASE: BUILD / "released" / RELEASE / "chaos-process"}
 SEED_SECONDS = 780
 
 

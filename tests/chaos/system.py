@@ -13,6 +13,7 @@ from typing import IO
 
 BUILD = Path(os.environ.get("B", "build")).resolve()
 RELEASE_TABLE = Path(__file__).resolve().parents[1] / "compat/released/releases.txt"
+RELEASE = RELEASE_TABLE.read_text().splitlines()[-1].split()[0]  # the newest
 PR_SET_PDEATHSIG = 1
 PORTS_PER_RUN, PORT_BLOCKS = 12, 40
 LIBC = ctypes.CDLL(None)
@@ -20,11 +21,6 @@ LIBC = ctypes.CDLL(None)
 
 class SetupError(Exception):
     """The test could not do what it planned, so there is no verdict on the library."""
-
-
-def releases_from(oldest: str) -> list[str]:
-    names = [row.split()[0] for row in RELEASE_TABLE.read_text().splitlines()[1:]]
-    return names[names.index(oldest):]
 
 
 def preloading(*libraries: str) -> dict[str, str]:

@@ -3,7 +3,7 @@ MATRIX_PROGRAMS := $(B)/chaos-process $(B)/chaos-detour.so
 MATRIX_PYTHON = B=$(B) PYTHONPATH=tests/chaos python3 -B
 MATRIX = $(MATRIX_PYTHON) tests/matrix/matrix.py $(if $(JOBS),--jobs $(JOBS)) $(if $(SEED),--seed $(SEED))
 
-check-matrix: $(MATRIX_PROGRAMS) $(patsubst %,$(RB)/%/chaos-process,$(filter $(LATER_RELEASES),$(WITH)))
+check-matrix: $(MATRIX_PROGRAMS) $(patsubst %,$(RB)/%/chaos-process,$(filter $(NEWEST_RELEASE),$(WITH)))
 	@$(if $(CELL),:,$(MATRIX_PYTHON) tests/matrix/test_matrix.py)
 	@$(MATRIX) $(if $(CELL),--cell $(CELL)) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(WITH),--with $(WITH)) \
 		$(if $(KEEP),--keep)

@@ -17,15 +17,13 @@ from pathlib import Path
 
 from cells import Cell, pairs, parse_cell, triples
 from excuses import LIST, Excuse, parse_excuses
-from system import BUILD, releases_from, spawn
+from system import BUILD, RELEASE, spawn
 from trial import Trial
 from verdicts import summarize
 
-RELEASES = releases_from("0.2.0")
-PROGRAMS = {"current": BUILD / "chaos-process",
-            **{release: BUILD / "released" / release / "chaos-process" for release in RELEASES}}
+PROGRAMS = {"current": BUILD / "chaos-process", RELEASE: BUILD / "released" / RELEASE / "chaos-process"}
 CELL_SECONDS = 600  # Only for a cell in which no process ticks any more.
-UNSUPPORTED = re.compile(r"status 2: .*(setting|option) (.*is unknown|retries: .forever. is not|from with group)")
+UNSUPPORTED = re.compile(r"status 2: .*(setting|option) .*is unknown")
 
 
 def run_cell(cell: Cell, library: str, folder: Path) -> None:

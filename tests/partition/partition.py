@@ -68,17 +68,12 @@ def topology_of(seed: int) -> str:
     return TOPOLOGIES[seed % len(TOPOLOGIES)]
 
 
-def can_stamp(library: str) -> bool:
-    """Releases before 0.10.0 refuse cluster.stamp."""
-    return not library[0].isdigit() or tuple(map(int, library.split("."))) >= (0, 10)
-
-
 class Scenario:
     def __init__(self, seed: int, library: str, folder: Path) -> None:
         self.random, self.topology, self.folder = Random(seed), topology_of(seed), folder
         self.network, self.deployment, self.journal = Network(), Deployment(folder), Journal(folder)
         self.settings = documented_settings("In every process")
-        if self.topology == "cluster" and can_stamp(library):
+        if self.topology == "cluster":
             self.settings |= documented_settings("With a sharded Cluster")
         program = PROGRAMS[library]
         self.fleet = Fleet(Plan(seed, self.topology, [], {}, []), self.journal, self.settings, program, program)
