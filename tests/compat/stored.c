@@ -1,7 +1,7 @@
 /*
- * stored.c - a release and this tree each continue with what the other has stored, in Redis and in
- * an outbox file. The program's name selects the release: stored_RELEASE. main() lists the cases by
- * the oldest release that has their feature.
+ * stored.c - this tree continues with what a release has stored, in Redis and in an outbox file.
+ * The program's name selects the release: stored_RELEASE. Only the newest release also runs beside
+ * this tree, and continues with what this tree has stored.
  */
 #include "compat/stored.h"
 #include "harness/clock.h"
@@ -26,6 +26,7 @@ struct server *server;
 static struct cluster cluster;
 static char address[200]; /* the settings that lead to either */
 const char *first_kind, *second_kind;
+static bool side_by_side; /* false: the first version stops before the second starts */
 
 void start(struct child *member, const char *kind, const char *settings)
 {
@@ -63,22 +64,27 @@ void expect_in_order(struct child *member, const char *tag, int from, int to)
 
 /* ---- scenarios for one server and for a Cluster ---- */
 
-/* Live, from the history, and from a saved position that lies inside an entry. */
+/* From the history, and from a saved position that lies inside an entry. Side by side, also live. */
 static void share_coalesced_events(void)
 {
     struct child first, second;
     start(&first, first_kind, "publish.coalesce=yes");
-    start(&second, second_kind, "publish.coalesce=yes");
-    tell(&second, "sub live ok tick");
+    if (side_by_side) {
+        start(&second, second_kind, "publish.coalesce=yes");
+        tell(&second, "sub live ok tick");
+    }
     tell(&first, "sub saved ok tick durable=reports limit=333");
     tell(&first, "publish tick 1 1000 0");
-    expect_in_order(&second, "live", 1, 1000);
     expect_in_order(&first, "saved", 1, 333);
     tell(&first, "unsub saved");
     finish(&first);
     if (server)
         ck_assert_int_lt(server_command(server, "XLEN " STREAM_KEY), 1000);
 
+    if (side_by_side)
+        expect_in_order(&second, "live", 1, 1000);
+    else
+        start(&second, second_kind, "publish.coalesce=yes");
     tell(&second, "sub last ok tick from=last");
     expect_once(&second, NULL, "last", 1000, 1000);
     tell(&second, "sub saved ok tick durable=reports");
@@ -131,6 +137,24 @@ START_TEST(scheduled_events)
 }
 END_TEST
 
+START_TEST(coalesced_backlog)
+{
+    struct child first, second;
+    setup(_i, false);
+    start(&first, first_kind, "publish.coalesce=yes");
+    tell(&first, "sub work ok order.new group=exact");
+    tell(&first, "unsub work");
+    tell(&first, "publish order.new 1 300 0");
+    finish(&first);
+
+    start(&second, second_kind, "");
+    tell(&second, "sub work ok order.new group=exact");
+    expect_once(&second, NULL, "work", 1, 300);
+    finish(&second);
+    teardown();
+}
+END_TEST
+
 START_TEST(coalesced_jobs)
 {
     struct child first, second;
@@ -163,10 +187,12 @@ START_TEST(pattern_group_backlog_and_sharing)
     finish(&first);
     start(&first, first_kind, "publish.coalesce=yes");
     tell(&first, "publish order.paid 101 200 0");
+    finish(&first);
 
     start(&second, second_kind, "");
     tell(&second, "sub work ok order.* group=orders");
     expect_once(&second, NULL, "work", 101, 200);
+    start(&first, side_by_side ? first_kind : second_kind, "publish.coalesce=yes");
     tell(&first, "sub work ok order.* group=orders");
     tell(&first, "publish order.new 201 400 0");
     tell(&second, "publish order.paid 401 600 0");
@@ -186,12 +212,13 @@ START_TEST(pattern_group_takeover_keeps_key_order)
     struct child first, second;
     setup(_i, false);
     start(&first, first_kind, "");
-    start(&second, second_kind, "");
     tell(&first, "sub work later order.* group=orders key=all");
     tell(&first, "publish order.new 1 10 0");
-    tell(&second, "publish order.paid 11 20 0");
     await(&first, NULL, "work", 1, 1);
     child_kill(&first);
+
+    start(&second, second_kind, "");
+    tell(&second, "publish order.paid 11 20 0");
     tell(&second, "sub work ok order.* group=orders key=all");
     expect_in_order(&second, "work", 1, 20);
     finish(&second);
@@ -201,17 +228,22 @@ END_TEST
 
 /* ---- a Cluster ---- */
 
+static void read_partitions(struct child *member)
+{
+    for (int n = 1; n <= TYPES; n++) {
+        tell(member, "sub kept ok part.%d from=all", n);
+        expect_once(member, NULL, "kept", n, n);
+        tell(member, "unsub kept");
+    }
+}
+
 static void share_partitions(struct child *first, struct child *second)
 {
     tell(second, "sub live ok part.*");
     for (int n = 1; n <= TYPES; n++)
         tell(first, "publish part.%d %d %d 0", n, n, n);
     expect_once(second, NULL, "live", 1, TYPES);
-    for (int n = 1; n <= TYPES; n++) {
-        tell(second, "sub kept ok part.%d from=all", n);
-        expect_once(second, NULL, "kept", n, n);
-        tell(second, "unsub kept");
-    }
+    read_partitions(second);
     tell(second, "sub answer reply ask");
     ck_assert_str_eq(tell(first, "ask ask 21"), "{\"n\":42}");
 }
@@ -235,15 +267,29 @@ static void take_over_work(struct child *first, struct child *second)
     ck_assert_int_gt(await(second, NULL, "lead", 21, 40).fence, token);
 }
 
-START_TEST(cluster_keys)
+static void share_cluster(void)
 {
     struct child first, second;
-    setup(_i, true);
     start(&first, first_kind, "");
-    start(&second, second_kind, "");
-    share_partitions(&first, &second);
-    take_over_work(&first, &second);
+    if (side_by_side) {
+        start(&second, second_kind, "");
+        share_partitions(&first, &second);
+        take_over_work(&first, &second);
+    } else {
+        for (int n = 1; n <= TYPES; n++)
+            tell(&first, "publish part.%d %d %d 0", n, n, n);
+        finish(&first);
+        start(&second, second_kind, "");
+        read_partitions(&second);
+    }
     finish(&second);
+    continue_basics();
+}
+
+START_TEST(cluster_keys)
+{
+    setup(_i, true);
+    share_cluster();
     share_coalesced_events();
     share_scheduled_events();
     teardown();
@@ -327,7 +373,7 @@ END_TEST
 
 START_TEST(unsharded_cluster)
 {
-    struct child first, second;
+    struct child first;
     setup(_i, true);
     snprintf(address, sizeof address, "cluster.nodes=127.0.0.1:%d cluster.sharding=no",
              cluster.node[0]->port);
@@ -336,10 +382,8 @@ START_TEST(unsharded_cluster)
     char *partitions = server_text(master, "GET evbus:history:{0}:partitions");
     ck_assert_str_eq(partitions, "1");
     free(partitions);
-    start(&second, second_kind, "");
-    share_partitions(&first, &second);
-    take_over_work(&first, &second);
-    finish(&second);
+    finish(&first);
+    share_cluster();
     share_coalesced_events();
     share_scheduled_events();
     share_accepted_ids();
@@ -435,7 +479,7 @@ static const struct {
     {"", true, true},
 };
 
-static const char *await_last(struct child *member, const char *tag)
+const char *await_last(struct child *member, const char *tag)
 {
     for (struct wait w = wait_for(FAST_MS); !*tell(member, "last %s", tag);)
         ck_assert_msg(wait_more(&w), "%s never came", tag);
@@ -615,7 +659,7 @@ START_TEST(losses_of_a_publisher)
     static const char *const names[] = {"saved", "lead", "job"};
     struct child publisher, subscriber;
     setup(_i / 3, false);
-    start(&publisher, first_kind, "outbox.events=5");
+    start(&publisher, first_kind, "outbox.events=5 outbox.full=drop-oldest");
     start(&subscriber, first_kind, "");
     tell(&subscriber, "%s", subs[_i % 3]);
     tell(&publisher, "publish task 1 1 0");
@@ -705,7 +749,7 @@ bool reply_has(const char *command, const char *text)
 static void record_overflow(const char *type)
 {
     struct child publisher;
-    start(&publisher, first_kind, "outbox.events=5");
+    start(&publisher, first_kind, "outbox.events=5 outbox.full=drop-oldest");
     set_running(false);
     tell(&publisher, "offline");
     tell(&publisher, "publish %s 2 40 0", type);
@@ -928,52 +972,57 @@ void add(Suite *suite, const char *name, const TTest *test, int count)
     suite_add_tcase(suite, tcase);
 }
 
+/* Format 2 as 0.1.0 wrote it, and outbox files of version 1. */
+static void add_format_2_cases(Suite *suite, int direction_count)
+{
+    add(suite, "coalesced_entries", coalesced_entries, direction_count);
+    add(suite, "coalesced_backlog", coalesced_backlog, direction_count);
+    add(suite, "scheduled_events", scheduled_events, direction_count);
+    add(suite, "pattern_group_backlog", pattern_group_backlog_and_sharing, direction_count);
+    add(suite, "pattern_group_takeover", pattern_group_takeover_keeps_key_order, direction_count);
+    add(suite, "cluster_keys", cluster_keys, direction_count);
+    add(suite, "outbox_file", outbox_file, sizeof outboxes / sizeof outboxes[0]);
+}
+
+/* What 0.3.0 and later releases have added to format 2. */
+static void add_newest_cases(Suite *suite)
+{
+    add(suite, "coalesced_jobs", coalesced_jobs, 2);
+    add(suite, "claims_by_type", claims_by_type, 4);
+    add(suite, "failure_reasons", failure_reasons, 2);
+    add(suite, "outbox_file_delays", outbox_file_delays, 2);
+    add(suite, "losses_of_a_publisher", losses_of_a_publisher, 6);
+    add(suite, "checkpoint_index", checkpoint_index, 2);
+    add(suite, "claims_by_digest", claims_by_digest, 2);
+    add(suite, "start_times", start_times, 6);
+    add(suite, "copy_ranges", copy_ranges, 4);
+    add(suite, "returned_jobs", returned_jobs, 2);
+    add(suite, "cause_ids", cause_ids, 2);
+    add(suite, "skip_requests", skip_requests, 4);
+    add(suite, "served_range_after_eviction", served_range_after_eviction, 2);
+    add(suite, "job_displaced_by_a_dead_letter", job_displaced_by_a_dead_letter, 2);
+    add(suite, "stamps_in_a_sharded_cluster", stamps_in_a_sharded_cluster, 4);
+    add(suite, "outbox_directory", outbox_directory, 2);
+    add_history_cases(suite);
+    add_lease_cases(suite);
+}
+
 int main(int argc, char **argv)
 {
     members_locate(argv[0]);
+    side_by_side = release_is_at_least("0.15.0");
+    int direction_count = side_by_side ? 2 : 1;
+
     Suite *suite = suite_create("what a release stores");
-    add(suite, "coalesced_entries", coalesced_entries, 2);
-    add(suite, "coalesced_jobs", coalesced_jobs, 2);
-    add(suite, "scheduled_events", scheduled_events, 2);
-    add(suite, "pattern_group_backlog", pattern_group_backlog_and_sharing, 2);
-    add(suite, "pattern_group_takeover", pattern_group_takeover_keeps_key_order, 2);
-    add(suite, "cluster_keys", cluster_keys, 2);
-    add(suite, "outbox_file", outbox_file, sizeof outboxes / sizeof outboxes[0]);
+    add_basic_cases(suite);
+    if (release_is_at_least("0.1.0"))
+        add_format_2_cases(suite, direction_count);
     if (release_is_at_least("0.2.0")) {
-        add(suite, "retries_dead_letters_and_ids", retries_dead_letters_and_ids, 2);
-        add(suite, "unsharded_cluster", unsharded_cluster, 2);
-        add(suite, "outbox_file_version_2", outbox_file_version_2, 2);
+        add(suite, "retries_dead_letters_and_ids", retries_dead_letters_and_ids, direction_count);
+        add(suite, "unsharded_cluster", unsharded_cluster, direction_count);
+        add(suite, "outbox_file_version_2", outbox_file_version_2, direction_count);
     }
-    if (release_is_at_least("0.3.0")) {
-        add(suite, "claims_by_type", claims_by_type, 4);
-        add(suite, "failure_reasons", failure_reasons, 2);
-        add(suite, "outbox_file_delays", outbox_file_delays, 2);
-    }
-    if (release_is_at_least("0.4.0")) {
-        add(suite, "losses_of_a_publisher", losses_of_a_publisher, 6);
-        add(suite, "checkpoint_index", checkpoint_index, 2);
-        add(suite, "claims_by_digest", claims_by_digest, 2);
-    }
-    if (release_is_at_least("0.5.0")) {
-        /* 0.5.0 only stores here: it can miss the gap if it resumes just after a loss. */
-        add(suite, "start_times", start_times, release_is_at_least("0.6.0") ? 6 : 3);
-        add(suite, "copy_ranges", copy_ranges, 4);
-        add(suite, "returned_jobs", returned_jobs, 2);
-        add(suite, "cause_ids", cause_ids, 2);
-    }
-    if (release_is_at_least("0.6.0"))
-        add(suite, "skip_requests", skip_requests, 4);
-    if (release_is_at_least("0.7.0"))
-        add(suite, "served_range_after_eviction", served_range_after_eviction, 2);
-    if (release_is_at_least("0.8.0"))
-        add(suite, "job_displaced_by_a_dead_letter", job_displaced_by_a_dead_letter, 2);
-    if (release_is_at_least("0.10.0"))
-        add(suite, "stamps_in_a_sharded_cluster", stamps_in_a_sharded_cluster, 4);
-    if (release_is_at_least("0.12.0"))
-        add(suite, "outbox_directory", outbox_directory, 2);
-    if (release_is_at_least("0.13.0"))
-        add_history_cases(suite);
-    if (release_is_at_least("0.14.0"))
-        add_lease_cases(suite);
+    if (side_by_side)
+        add_newest_cases(suite);
     return suite_run(suite, argc, argv);
 }

@@ -14,10 +14,13 @@ void setup(int direction, bool clustered);
 void teardown(void);
 void start(struct child *member, const char *kind, const char *settings);
 void expect_in_order(struct child *member, const char *tag, int from, int to);
+const char *await_last(struct child *member, const char *tag); /* the fields of its last event */
 void await_count(struct server *master, const char *command, int count);
 bool reply_has(const char *command, const char *text);
 void add(Suite *suite, const char *name, const TTest *test, int count);
 
+void continue_basics(void);           /* stored_basics.c: all its scenarios, after setup() */
+void add_basic_cases(Suite *suite);   /* stored_basics.c */
 void add_history_cases(Suite *suite); /* stored_history.c */
 void add_lease_cases(Suite *suite);   /* stored_leases.c */
 

@@ -126,7 +126,7 @@ static void resume_inside_block(const char *kind)
     free(position);
 }
 
-/* 0.13.0 scans blocks with digests, and may replace them with the types of a part. */
+/* The release keeps the digests that this tree has written, and removes those of trimmed events. */
 START_TEST(summaries_with_digests)
 {
     struct child member;
@@ -137,8 +137,6 @@ START_TEST(summaries_with_digests)
     ck_assert(has_digests(1) && has_digests(2) && has_digests(3));
 
     resume_inside_block("released");
-    ck_assert_int_eq(has_digests(2), release_is_at_least("0.14.0"));
-    count_reads_for_rare_events("today");
     ck_assert(has_digests(2));
 
     ck_assert_int_gt(server_command(server, "XTRIM " STREAM_KEY " MAXLEN 0"), 0);
@@ -175,6 +173,5 @@ void add_history_cases(Suite *suite)
     add(suite, "recorded_limits", recorded_limits, 2);
     add(suite, "summaries", summaries, 2);
     add(suite, "summaries_with_digests", summaries_with_digests, 1);
-    if (release_is_at_least("0.14.0"))
-        add(suite, "digests", digests, 2);
+    add(suite, "digests", digests, 2);
 }

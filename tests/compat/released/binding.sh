@@ -2,7 +2,7 @@
 # Runs a release's own tests of one binding with the library in B. Called through a link, whose name selects the run:
 #   binding_LANGUAGE_RELEASE   with the binding and the headers of that release
 #   programs_LANGUAGE_RELEASE  with those of this tree; also runs the program of the release's README
-# exceptions.txt lists the tests that must fail.
+# exceptions.txt lists the tests that need an upgrade step.
 # EVB_TEST_CHANGED_ONLY=yes leaves out the released tests that this tree has unchanged, because check-languages runs them.
 set -u
 . tests/harness/check.sh
@@ -22,6 +22,7 @@ export PKG_CONFIG_PATH=$work LD_LIBRARY_PATH=$B EVBUS_LIBRARY=$B/libevbus.so.0
 #   failure  matches the line that reports a failed test, and captures the name
 #   end      matches a line that only a complete run prints
 #   run      runs the tests in the package
+#   run_one  then runs the test with this name again
 #   singles  optional: a glob of the test files on which no other depends
 # What compares a package with the sources and version of its own tree, or imports Node's private modules, is left out.
 singles=
@@ -31,31 +32,32 @@ cpp)
     run() {
         "${CXX:-c++}" -std=c++17 -I. -I"$source/include" test.cpp -L"$B" -levbus -pthread -o test && ./test
     }
+    run_one() { ./test --test-case="${1//,/\\,}"; }
     ;;
 go)
     tests='*_test.go' failure='^--- FAIL: ([^ ]+).*' end='^(PASS|FAIL)$'
     GOCACHE=$(go env GOCACHE) # the README's program runs in another home
     export GOCACHE GOFLAGS='' GOPROXY=off
     run() { go test -c -o test . && ./test; }
+    run_one() { ./test -test.run "^$1\$"; }
     ;;
 lua)
     tests=spec failure='^not ok [0-9]+ - (.*)' end='^1\.\.[1-9]'
-    run() { busted --lua=luajit --lpath='./?.lua' --output=TAP; }
+    run() { busted --lua=luajit --lpath='./?.lua' --output=TAP "$@"; }
+    run_one() { run --filter="^$(printf %s "$1" | sed 's/[[:punct:]]/%&/g')\$"; }
     ;;
 node)
     tests=test failure='^ *not ok [0-9]+ - (.*)' end='^# tests [1-9]' singles='test/*.test.js'
-    # One test assumes that a job starts within three round trips, which a busy machine does not ensure.
-    await_job="/^test('a job that is being done when the bus closes/,/^});/ {
-        s/let finish;/& let begin; const begun = new Promise((resolve) => (begin = resolve));/
-        s/await finished;/begin(); &/
-        s/const others =/await begun; &/
-    }"
     run() { # the timeout also applies to each file as a whole
         sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d; /(toValue(/d" \
-            test/local.test.js && sed -i "$await_job" test/redis.test.js && remove_unchanged &&
+            test/local.test.js && remove_unchanged &&
             echo '{"type": "module"}' >test/package.json &&
             npm install --no-save --no-package-lock --no-audit --no-fund --loglevel=error &&
             node --test --test-reporter=tap --test-timeout=120000 test/*.test.js
+    }
+    run_one() {
+        node --test --test-reporter=tap --test-timeout=120000 \
+            --test-name-pattern="^$(printf %s "$1" | sed 's/[][().*+?^$|{}\\]/\\&/g')\$" test/*.test.js
     }
     ;;
 python)
@@ -65,11 +67,13 @@ python)
         rm tests/test_header.py && sed -i 's/def test_every_option_of_the_library_is_a_keyword/def left_out/' tests/*.py &&
             remove_unchanged && PYTHONPATH=$PWD python3 -m unittest discover -s tests
     }
+    run_one() { PYTHONPATH=$PWD python3 -m unittest discover -s tests -k "*.$1"; }
     ;;
 rust)
     tests=evbus/tests failure='^test (.*) \.\.\. FAILED$' end='^test result: .* [1-9][0-9]* passed'
     [ ! -d ~/.rustup ] || export RUSTUP_HOME=${RUSTUP_HOME:-~/.rustup}
-    run() { CARGO_TARGET_DIR=$work/target cargo test --locked --test bus; }
+    run() { CARGO_TARGET_DIR=$work/target cargo test --locked --test bus "$@"; }
+    run_one() { run -- --exact "$1"; }
     ;;
 esac
 
@@ -101,10 +105,10 @@ remove_unchanged() { # in the package; nothing if a file that others use has cha
     done
 }
 
-listed() { # the names of the tests for this language and release
+listed() { # the entries for this run, as NAME|STEP
     local prefix='(library +)?'
-    [ "$kind" = programs ] || prefix='library +'
-    sed -nE "s/^$prefix$language +([^ ]+,)?$release(,[^ ]+)? +//p" "$exceptions"
+    [ "$kind" = programs ] || prefix='(library +)'
+    sed -nE "s/^$prefix$language +(.*) \\| /\\2|/p" "$exceptions"
 }
 
 run_tests() {
@@ -112,7 +116,7 @@ run_tests() {
     (cd "$package" && run) >"$work/log" 2>&1
     status=$?
     failures=$(sed -nE "s/$failure/\\1/p" "$work/log")
-    must_fail=$(listed)
+    must_fail=$(listed | cut -d'|' -f1)
     problems=$(
         grep -qE "$end" "$work/log" || echo 'The tests did not run to their end.'
         [ "$status" = 0 ] || [ -n "$failures" ] || echo "The tests ended with status $status."
@@ -126,12 +130,38 @@ run_tests() {
     fi
 }
 
+step_is_documented() { # STEP: in the changelog's entries since the release
+    sed "/^## \[$release\]/q" CHANGELOG.md | tr -s ' \n' ' ' | grep -qF -- "$1"
+}
+
+passes_with() { # passes_with NAME KEY=VALUE
+    local key=${2%%=*}
+    key=${key^^}
+    (cd "$package" && export "EVBUS_${key//./_}=${2#*=}" && run_one "$1") >"$work/step.log" 2>&1 </dev/null &&
+        grep -qE "$end" "$work/step.log" && return
+    cat "$work/step.log"
+    return 1
+}
+
+check_steps() {
+    local name step entry entries
+    mapfile -t entries < <(listed)
+    for entry in "${entries[@]}"; do
+        IFS='|' read -r name step <<<"$entry"
+        check "$name: the changelog has the step \"$step\"" step_is_documented "$step"
+        if [[ $step =~ ^[a-z.]+=[^\ ]+$ ]]; then
+            check "$name: passes with $step" passes_with "$name" "$step"
+        fi
+    done
+}
+
 assemble || exit 1
 changed=$(changed_files)
 if [ -n "${EVB_TEST_CHANGED_ONLY-}" ] && [ -z "$changed" ]; then
     skip "the $language tests of $release" "they equal this tree's, which language_$language runs"
 else
     check "the $language tests of $release" run_tests
+    check_steps
 fi
 [ "$kind" = binding ] ||
     check "the $language program of $release's README" env README_TREE="$released" tests/harness/readme.sh "$language"

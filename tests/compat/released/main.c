@@ -1,5 +1,5 @@
 /*
- * main.c - processes of the released version and of this one share a Redis, each in each role:
+ * main.c - processes of the newest release and of this tree share a Redis, each in each role:
  * what one publishes the other gets, what one leaves the other goes on with. A third kind of member
  * is a program that was compiled against the released header and runs on today's library. The name
  * under which this program is called selects the release: beside_RELEASE.
@@ -20,7 +20,6 @@ static const char *const pairs[][2] = {
     {"released", "carried"}, {"today+zazzle", "released"}, {"today+cloudevents", "released"}};
 enum { PAIRS = sizeof pairs / sizeof pairs[0] };
 
-static const char *release;
 static struct server *server;
 static const char *takeover = NO_TAKEOVER;
 
@@ -51,15 +50,6 @@ static void teardown(struct child members[2])
     server_free(server);
 }
 
-/* Once; `text` has room. */
-static void replace(char *text, const char *from, const char *to)
-{
-    char *at = strstr(text, from);
-    ck_assert_ptr_nonnull(at);
-    memmove(at + strlen(to), at + strlen(from), strlen(at + strlen(from)) + 1);
-    memcpy(at, to, strlen(to));
-}
-
 /* Every field of the envelope, text that needs quoting, bytes; and plain numbers both ways. */
 START_TEST(live)
 {
@@ -79,9 +69,6 @@ START_TEST(live)
     for (struct wait w = wait_for(FAST_MS); !*tell(&m[1], "last rich") && wait_more(&w);)
         continue;
     snprintf(first, sizeof first, "%s", tell(&m[1], "last rich"));
-    /* A CloudEvent's source is a URI reference; later releases find the original beside it. */
-    if (strstr(pairs[_i][0], "cloudevents") && !strcmp(release, "first"))
-        replace(sent, "caf\xc3\xa9", "caf%C3%A9");
     ck_assert_str_eq(first, sent);
     ck_assert_ptr_nonnull(strstr(first, "trace-9|1700000000123000|0|blue/\\green|\x01\xff*"));
     teardown(m);
@@ -313,48 +300,6 @@ START_TEST(leader)
 }
 END_TEST
 
-#define CHIEF "evbus:leader:{0}:chief"
-
-static bool was_polled(struct child *member)
-{
-    return strstr(tell(member, "marks lead 1"), "interval") != NULL;
-}
-
-/* The member handles the events `n` and `n` + 1, and releases the lease. */
-static void lead_briefly(struct child *member, int n, bool expects_poll)
-{
-    tell(member, "sub lead ok task.* leader=chief poll=1d when=always from=all");
-    for (int i = n; i <= n + 1; i++) {
-        tell(member, "publish task.a %d %d 0", i, i);
-        await(member, NULL, "lead", i, i);
-    }
-    for (struct wait w = wait_for(FAST_MS); expects_poll && !was_polled(member);)
-        ck_assert(wait_more(&w));
-    ck_assert_int_eq(was_polled(member), expects_poll);
-    tell(member, "unsub lead");
-    for (struct wait w = wait_for(FAST_MS); server_command(server, "HEXISTS " CHIEF " owner");)
-        ck_assert(wait_more(&w));
-}
-
-/* A release before 0.14.0 polls without storing the time, so the stored one may not be overdue. */
-START_TEST(leader_ignores_poll_times_from_before_an_older_leader)
-{
-    struct child m[2];
-    struct child *released = &m[0], *today = &m[1];
-    setup(m, 0);
-    lead_briefly(today, 1, false);
-    for (int round = 0; round < 2; round++) {
-        server_command(server, "EVAL %s 1 " CHIEF,
-                       "redis.call('HSET', KEYS[1], 'polled:task.*', "
-                       "redis.call('HGET', KEYS[1], 'fence') .. ' 1000 1000')");
-        if (round == 1)
-            lead_briefly(released, 5, false);
-        lead_briefly(today, 3 + 4 * round, round == 0);
-    }
-    teardown(m);
-}
-END_TEST
-
 START_TEST(request)
 {
     struct child m[2];
@@ -382,29 +327,6 @@ START_TEST(batch)
 }
 END_TEST
 
-/* With each size up to the largest pooled block, and some above it. */
-START_TEST(outbox_holds_as_many_events)
-{
-    struct child m[2];
-    for (int i = 0; i < 2; i++) {
-        member_start(&m[i], pairs[0][i]);
-        tell(&m[i], "offline");
-        tell(&m[i], "open redis.path=%s/absent bus.name=member outbox.age=1h event.check=never",
-             suite_folder());
-    }
-    for (int size = 1; size < 500000; size += size < 3200 ? 1 : size) {
-        for (int report = 0; report < 2; report++) {
-            int then = atoi(tell(&m[0], "cost %d %d", size, report));
-            int now = atoi(tell(&m[1], "cost %d %d", size, report));
-            ck_assert_msg(now > size && now <= then, "%d bytes of data%s take %d bytes, not %d",
-                          size, report ? " with a report" : "", now, then);
-        }
-    }
-    child_kill(&m[0]);
-    child_kill(&m[1]);
-}
-END_TEST
-
 static void add(Suite *suite, const char *name, const TTest *test)
 {
     TCase *tcase = tcase_create(name);
@@ -415,26 +337,20 @@ static void add(Suite *suite, const char *name, const TTest *test)
 
 int main(int argc, char **argv)
 {
-    release = members_locate(argv[0]);
+    members_locate(argv[0]);
     Suite *suite = suite_create("beside the released version");
     add(suite, "live", live);
     add(suite, "history", history);
     add(suite, "outage", outage);
     add(suite, "durable", durable);
-    if (release_is_at_least("0.13.0"))
-        suite_add_loop(suite, NULL, moved_checkpoint, 60, 2);
+    suite_add_loop(suite, NULL, moved_checkpoint, 60, 2);
     add(suite, "group", group);
     add(suite, "group_takeover", group_takeover);
-    if (strcmp(release, "first") != 0) /* it has no such groups */
-        add(suite, "pattern_group", pattern_group);
+    add(suite, "pattern_group", pattern_group);
     add(suite, "claim", claim);
     add(suite, "standby", standby_gets_nothing);
     add(suite, "leader", leader);
-    if (!release_is_at_least("0.14.0"))
-        suite_add(suite, "leader_polls", leader_ignores_poll_times_from_before_an_older_leader, 60);
     add(suite, "request", request);
     add(suite, "batch", batch);
-    if (strcmp(release, "0.3.0") == 0) /* 0.4.0 holds fewer */
-        suite_add(suite, "outbox_capacity", outbox_holds_as_many_events, 60);
     return suite_run(suite, argc, argv);
 }

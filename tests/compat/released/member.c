@@ -31,7 +31,6 @@
  *   skip NAME ID                 skips the event that blocks a durable subscription or leader
  *   move KIND NAME PATTERN POSITION TO
  *                                moves a checkpoint
- *   cost SIZE REPORT             the outbox bytes that one more event with so much data takes
  *   close                        ends the bus
  */
 #include <evbus.h>
@@ -79,7 +78,7 @@ static void note(struct record *record, const evbus_event *event)
              evbus_event_id(event), evbus_event_version(event), evbus_event_source(event),
              evbus_event_correlation(event), (long long)evbus_event_time_us(event),
              evbus_event_is_json(event), or_none(evbus_event_attr(event, "colour")), data);
-#if EVBUS_VERSION_NUMBER >= 0x000500
+#if EVBUS_VERSION_NUMBER >= 0x000f00
     snprintf(record->cause, sizeof record->cause, "%s", or_none(evbus_event_cause_id(event)));
 #endif
     if (fence && atoll(fence) > record->fence)
@@ -113,7 +112,7 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
         answer(event);
     if (!strcmp(record->mode, "slow"))
         nanosleep(&(struct timespec){.tv_nsec = 50000000}, NULL);
-#if EVBUS_VERSION_NUMBER >= 0x000300
+#if EVBUS_VERSION_NUMBER >= 0x000f00
     if (!strcmp(record->mode, "explain"))
         evbus_event_fail(event, -1, "no route");
 #endif
@@ -261,7 +260,7 @@ static void revive(const char *type)
 }
 #endif
 
-#if EVBUS_VERSION_NUMBER >= 0x000300
+#if EVBUS_VERSION_NUMBER >= 0x000f00
 static void say_json(char *page)
 {
     if (page)
@@ -270,9 +269,7 @@ static void say_json(char *page)
         say_result(evbus_last_code());
     evbus_string_free(page);
 }
-#endif
 
-#if EVBUS_VERSION_NUMBER >= 0x000500
 static void publish_caused(const char *words)
 {
     char type[64] = "", cause[32] = "";
@@ -287,18 +284,14 @@ static void publish_caused(const char *words)
     evbus_event_unref(event);
     say_flushed(rc);
 }
-#endif
 
-#if EVBUS_VERSION_NUMBER >= 0x000600
 static void skip(const char *words)
 {
     char name[64] = "", id[16] = "";
     sscanf(words, "%63s %15s", name, id);
     say_result(evbus_durable_skip(bus, name, id, WAIT_MS));
 }
-#endif
 
-#if EVBUS_VERSION_NUMBER >= 0x000e00
 static void move(const char *words)
 {
     char kind[16] = "", name[64] = "", pattern[64] = "", position[64] = "", to[64] = "";
@@ -306,27 +299,6 @@ static void move(const char *words)
     say_result(evbus_durable_move(bus, kind, name, pattern, position, to, WAIT_MS));
 }
 #endif
-
-static void ignore_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
-{
-    (void)event, (void)outcome, (void)error, (void)receivers, (void)user;
-}
-
-static void say_cost(const char *words)
-{
-    int size = 0, report = 0;
-    sscanf(words, "%d %d", &size, &report);
-    char *text = malloc((size_t)size);
-    evbus_event *event = evbus_event_new("tick");
-    int64_t before = evbus_stat(bus, "outbox_bytes");
-    memset(text, '1', (size_t)size);
-    evbus_event_set_json(event, text, (size_t)size);
-    int rc = report ? evbus_publish_report(bus, event, 0, ignore_report, NULL)
-                    : evbus_publish_event(bus, event, 0);
-    say_result(rc < 0 ? rc : (int)(evbus_stat(bus, "outbox_bytes") - before));
-    evbus_event_unref(event);
-    free(text);
-}
 
 static void subscribe(const char *words)
 {
@@ -424,8 +396,6 @@ int main(void)
             say_result(evbus_release(bus, rest));
         else if (!strcmp(verb, "ask"))
             ask(rest);
-        else if (!strcmp(verb, "cost"))
-            say_cost(rest);
         else if (!strcmp(verb, "offline"))
             go_offline();
 #ifndef FIRST_RELEASE
@@ -438,25 +408,17 @@ int main(void)
         else if (!strcmp(verb, "revive"))
             revive(rest);
 #endif
-#if EVBUS_VERSION_NUMBER >= 0x000300
+#if EVBUS_VERSION_NUMBER >= 0x000f00
         else if (!strcmp(verb, "jobs"))
             say_json(evbus_jobs_json(bus, rest, WAIT_MS));
-#endif
-#if EVBUS_VERSION_NUMBER >= 0x000400
         else if (!strcmp(verb, "durables"))
             say_json(evbus_durables_quick_json(bus, WAIT_MS));
-#endif
-#if EVBUS_VERSION_NUMBER >= 0x000500
         else if (!strcmp(verb, "caused"))
             publish_caused(rest);
         else if (!strcmp(verb, "cause"))
             say_recorded(find(rest)->cause);
-#endif
-#if EVBUS_VERSION_NUMBER >= 0x000600
         else if (!strcmp(verb, "skip"))
             skip(rest);
-#endif
-#if EVBUS_VERSION_NUMBER >= 0x000e00
         else if (!strcmp(verb, "move"))
             move(rest);
 #endif

@@ -8,13 +8,12 @@
 static char folder[200];
 static const char *release;
 
-const char *members_locate(const char *program)
+void members_locate(const char *program)
 {
     const char *slash = strrchr(program, '/'), *underscore = strrchr(program, '_');
     release = underscore ? underscore + 1 : "";
     snprintf(folder, sizeof folder, "%.*sreleased/%s", slash ? (int)(slash + 1 - program) : 0,
              program, release);
-    return release;
 }
 
 bool release_is_at_least(const char *version)

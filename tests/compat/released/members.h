@@ -23,8 +23,8 @@ struct marks {
     long long fence;
 };
 
-/* `program` is argv[0], which ends with _RELEASE, a name in releases.txt. Returns that name. */
-const char *members_locate(const char *program);
+/* `program` is argv[0], which ends with _RELEASE, a name in releases.txt. */
+void members_locate(const char *program);
 /* Whether that release is `version` or a later one. */
 bool release_is_at_least(const char *version);
 /* One command, one answer; an error ends the test. */

@@ -1,28 +1,23 @@
-# Compatibility with the releases, each of which is built from the repository's history. A release that is added to
-# releases.txt gets all tests here and `make abicheck`.
+# Compatibility with the releases in releases.txt, each of which is built from the repository's history. This tree reads
+# the stored data of all of them. Programs, the ABI and a rolling upgrade are tested only for the newest.
 RELEASE_TABLE := $(shell sed '1d; s/ /=/' tests/compat/released/releases.txt)
 RELEASES := $(foreach row,$(RELEASE_TABLE),$(firstword $(subst =, ,$(row))))
 commit_of = $(patsubst $1=%,%,$(filter $1=%,$(RELEASE_TABLE)))
 # The baseline of the linters. It has no format 2, no outbox file and no bindings.
 FIRST_RELEASE := $(firstword $(RELEASES))
-LATER_RELEASES := $(filter-out $(FIRST_RELEASE),$(RELEASES))
 NEWEST_RELEASE := $(lastword $(RELEASES))
-# The releases that abicheck, check-all and check-compat test.
-TESTED_RELEASES = $(RELEASES)
-of_tested_releases = $(filter $(addprefix %_,$(TESTED_RELEASES)),$1)
 RB := $(B)/released
 
 # Each of these takes the release from its own name.
-BESIDE_TESTS := $(RELEASES:%=beside_%)
-STORED_TESTS := $(LATER_RELEASES:%=stored_%)
-UPGRADE_TESTS := $(LATER_RELEASES:%=upgrade_%)
-COMPAT_TESTS := $(call of_tested_releases,$(BESIDE_TESTS) $(STORED_TESTS) $(UPGRADE_TESTS))
+STORED_TESTS := $(RELEASES:%=stored_%)
+BESIDE_TEST := beside_$(NEWEST_RELEASE)
+UPGRADE_TEST := upgrade_$(NEWEST_RELEASE)
+COMPAT_TESTS := $(BESIDE_TEST) $(STORED_TESTS) $(UPGRADE_TEST)
 # Only check-compat runs these: they take minutes, and some released tests need a quiet machine.
-BINDING_TESTS := $(foreach r,$(LATER_RELEASES),$(foreach l,$(LANGUAGES),binding_$l_$r programs_$l_$r))
-# The declarations for TypeScript are stable from 0.5.0 on.
-TYPES_TESTS := $(addprefix types_,$(filter-out 0.1.0 0.2.0 0.3.0 0.4.0,$(LATER_RELEASES)))
+BINDING_TESTS := $(foreach l,$(LANGUAGES),binding_$l_$(NEWEST_RELEASE) programs_$l_$(NEWEST_RELEASE))
+TYPES_TEST := types_$(NEWEST_RELEASE)
 # The selection of .ci/run.
-NEWEST_BINDING_TESTS := $(LANGUAGES:%=programs_%_$(NEWEST_RELEASE)) types_$(NEWEST_RELEASE)
+PROGRAMS_TESTS := $(filter programs_%,$(BINDING_TESTS)) $(TYPES_TEST)
 
 $(RB)/%/Makefile:
 	@git cat-file -e $(call commit_of,$*)^{commit} 2>/dev/null || { \
@@ -43,11 +38,10 @@ $(RB)/%/build/libevbus.so: $(RB)/%/Makefile | $(RB)/hiredis.ok
 
 # released_member HEADERS,LIBRARY: two folders; all members have the same source.
 released_member = $(call say,LD)$(CC) $(STD) $(WARN) $(CFLAGS) $(TEST_FAST) $(CPPFLAGS) $(LDFLAGS) \
-	$(if $(filter $(FIRST_RELEASE),$*),-DFIRST_RELEASE) -I$1 -o $@ $< -L$2 -levbus \
-	-Wl,--disable-new-dtags,-rpath,$(abspath $2)
+	-I$1 -o $@ $< -L$2 -levbus -Wl,--disable-new-dtags,-rpath,$(abspath $2)
 
 $(RB)/%/member-released: tests/compat/released/member.c $(RB)/%/build/libevbus.so
-	$(call released_member,$(@D)/include,$(@D)/build)
+	$(call released_member,$(@D)/include,$(@D)/build) $(if $(filter $(FIRST_RELEASE),$*),-DFIRST_RELEASE)
 
 $(RB)/%/member-today: tests/compat/released/member.c $(RB)/%/Makefile $(B)/libevbus.so
 	$(call released_member,include,$(B))
@@ -57,12 +51,12 @@ $(RB)/%/member-carried: tests/compat/released/member.c $(RB)/%/Makefile $(B)/lib
 	$(call released_member,$(@D)/include,$(B))
 
 MEMBER_DRIVER := $(B)/tests/compat/released/members.o $(HARNESS) $(B)/libevbus.a \
-	$(addprefix $(RB)/%/member-,released today carried)
+	$(addprefix $(RB)/%/member-,released today)
 
-$(BESIDE_TESTS:%=$(B)/%): $(B)/beside_%: $(B)/tests/compat/released/main.o $(MEMBER_DRIVER)
+$(B)/$(BESIDE_TEST): $(B)/beside_%: $(B)/tests/compat/released/main.o $(MEMBER_DRIVER) $(RB)/%/member-carried
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
-$(STORED_TESTS:%=$(B)/%): $(B)/stored_%: $(addprefix $(B)/tests/compat/,stored.o stored_history.o stored_leases.o) \
+$(STORED_TESTS:%=$(B)/%): $(B)/stored_%: $(patsubst %.c,$(B)/%.o,$(wildcard tests/compat/stored*.c)) \
 		$(MEMBER_DRIVER) $(B)/clock_ahead.so
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
@@ -74,18 +68,18 @@ $(RB)/%/member-jobs-released: $(JOBS_MEMBER) $(RB)/%/build/libevbus.so
 $(RB)/%/member-jobs-today: $(JOBS_MEMBER) $(RB)/%/Makefile $(B)/libevbus.so
 	$(call released_member,include,$(B)) -pthread
 
-$(UPGRADE_TESTS:%=$(B)/%): $(B)/upgrade_%: $(addprefix $(B)/tests/compat/released/,upgrade.o members.o) $(HARNESS) \
+$(B)/$(UPGRADE_TEST): $(B)/upgrade_%: $(addprefix $(B)/tests/compat/released/,upgrade.o members.o) $(HARNESS) \
 		$(B)/libevbus.a $(addprefix $(RB)/%/member-jobs-,released today)
 	$(call say,LD)$(TEST_LINK) -o $@ $(filter %.o %libevbus.a,$^) $(TEST_LIBS)
 
-$(foreach r,$(LATER_RELEASES),$(eval $(filter %_$r,$(BINDING_TESTS:%=$(B)/%)): | $(RB)/$r/Makefile))
-$(BINDING_TESTS:%=$(B)/%): tests/compat/released/binding.sh | lib $(B)/$(MODULE) $(B)/evbus
+$(BINDING_TESTS:%=$(B)/%): tests/compat/released/binding.sh | lib $(B)/$(MODULE) $(B)/evbus \
+		$(RB)/$(NEWEST_RELEASE)/Makefile
 	@ln -sf $(abspath $<) $@
 
-$(TYPES_TESTS:%=$(B)/%): $(B)/types_%: tests/compat/released/types.sh | $(RB)/%/Makefile
+$(B)/$(TYPES_TEST): $(B)/types_%: tests/compat/released/types.sh | $(RB)/%/Makefile
 	@ln -sf $(abspath $<) $@
 
-COMPAT_CHOICE = $(or $(ONLY),$(COMPAT_TESTS) $(call of_tested_releases,$(BINDING_TESTS) $(TYPES_TESTS)))
+COMPAT_CHOICE = $(or $(ONLY),$(COMPAT_TESTS) $(BINDING_TESTS) $(TYPES_TEST))
 check-compat: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(addprefix $(B)/,$(call programs_of,$(COMPAT_CHOICE)))
 	@$(BUILT_WITH) EVB_TEST_JOBS=$${EVB_TEST_JOBS-$(CPUS)} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600} \

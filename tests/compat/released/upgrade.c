@@ -1,7 +1,7 @@
 /*
  * upgrade.c - a fleet with jobs in every state is replaced by another version, one process at a
  * time and under traffic: from the release to this version, and back. No job may be lost, and keys
- * stay in order. The name under which this program is called selects the release: upgrade_COMMIT.
+ * stay in order. The name under which this program is called selects the release: upgrade_RELEASE.
  */
 #include "compat/released/jobs_member.h"
 #include "compat/released/members.h"
@@ -176,12 +176,10 @@ static void await_all(bool may_be_dead)
 
 static void expect_nothing_lost(void)
 {
-    if (release_is_at_least("0.2.0")) { /* older versions end the long delays */
-        ck_assert_int_ge(make_retries_due(server, "exact:evbus:events:" EXACT_TYPE, NUMBERS),
-                         HOLD - RETRY);
-        ck_assert_int_ge(make_retries_due(server, "ordered:evbus:events:step.*", NUMBERS),
-                         HOLD - RETRY);
-    }
+    ck_assert_int_ge(make_retries_due(server, "exact:evbus:events:" EXACT_TYPE, NUMBERS),
+                     HOLD - RETRY);
+    ck_assert_int_ge(make_retries_due(server, "ordered:evbus:events:step.*", NUMBERS),
+                     HOLD - RETRY);
     await_all(true);
     ck_assert_int_eq(outcomes[ORDERED].overtaken, 0);
     for (int i = 0; i < WORKERS; i++)
