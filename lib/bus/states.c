@@ -34,6 +34,11 @@ static struct evb_totals since(struct evb_totals now, struct evb_totals before)
     return (struct evb_totals){now.handled - before.handled, now.failed - before.failed};
 }
 
+static bool are_failing(struct evb_totals totals)
+{
+    return totals.failed >= FAILURES_MIN && totals.failed > totals.handled;
+}
+
 /* Consecutive failures show a failing handler that has few events, or had many successes. */
 static unsigned sample_counters(evbus_sub *sub, struct evb_sub_samples *samples, int64_t now_ms)
 {
@@ -46,7 +51,7 @@ static unsigned sample_counters(evbus_sub *sub, struct evb_sub_samples *samples,
     bool is_current = sample_recent(&samples->failures, now.failed, now_ms) ||
                       (sub->extra->retrier && evb_retrier_has_failing(sub->extra->retrier));
     bool is_failing = is_current && (evb_sub_consecutive_failures(sub) >= FAILURES_MIN ||
-                                     evb_totals_are_failing(since(now, samples->before[0])));
+                                     are_failing(since(now, samples->before[0])));
     bool has_loss = sample_recent(&samples->losses, atomic_load(&sub->dropped), now_ms);
     return (is_failing ? EVB_STATE_FAILING : 0) | (has_loss ? EVB_STATE_LOSS : 0);
 }
@@ -205,11 +210,6 @@ int64_t evb_bus_lost_events(const evbus *bus)
     for (size_t i = 0; i < EVB_COUNT(causes); i++)
         sum += evb_metrics_read(&bus->metrics, causes[i]);
     return sum;
-}
-
-bool evb_totals_are_failing(struct evb_totals totals)
-{
-    return totals.failed >= FAILURES_MIN && totals.failed > totals.handled;
 }
 
 unsigned evb_states_with_lag(unsigned states, int64_t backlog, int64_t lag_ms)

@@ -31,7 +31,6 @@ void evb_states_note_gap(evbus *bus, const struct evb_gap *gap); /* no lock may 
 struct evb_totals evb_sub_recent_totals(evbus_sub *sub);
 int64_t evb_bus_lost_events(const evbus *bus); /* without what unsubscribing has discarded */
 
-bool evb_totals_are_failing(struct evb_totals totals);
 /* Adds EVB_STATE_LAGGING if it applies, unless EVB_STATE_SLOW already says so. */
 unsigned evb_states_with_lag(unsigned states, int64_t backlog, int64_t lag_ms);
 const char *evb_state_name(unsigned state);

@@ -326,13 +326,12 @@ async function call(at, path, body = undefined, headers = {}) {
     return [response.status, await response.json()];
 }
 
-// For the page, this service has a version without states, and a minute passes between two of its reports.
-function makeOldAndFast(name) {
-    let minutes = 0;
+// For the page, this service and its subscriptions have stalled.
+function showAsStalled(name) {
     return page.route('**/fleet/services', async (route) => {
         const [status, json] = await call(port, 'fleet/services');
-        json.services?.filter((one) => one.name === name)
-            .forEach((one) => Object.assign(one, { uptime_ms: one.uptime_ms + 60000 * ++minutes, states_inferred: true }));
+        json.services?.filter((one) => one.name === name).flatMap((one) => [one, ...one.subscriptions ?? []])
+            .forEach((one) => one.states?.push('stalled'));
         await route.fulfill({ status, json });
     });
 }
@@ -349,7 +348,7 @@ async function answersTheOperatorsQuestions() {
     await view('fleet');
     await shows('#verdict.good', 'Healthy: 7 services connected');
     publish('shop', 'image.resize', 1, '--count', '100');
-    await makeOldAndFast('resizer');
+    await showAsStalled('resizer');
     services.audit.kill('SIGSTOP');
     await shows('#verdict:not(.good)', '1 service not responding: audit (');
     publish('shop', 'mail.send', 1, '--count', '100');

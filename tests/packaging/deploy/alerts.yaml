@@ -184,24 +184,18 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="EvbusGroupStuck",group="stuck"}', value: 1}]
 
-  - name: handlers fail in a durable, in a group, briefly, and in a released version
+  - name: handlers fail in a durable, in a group, and briefly
     interval: 1m
     input_series:
       - {series: 'evbus_subscription_state{instance="a",state="failing",kind="durable"}', values: 1x10}
       - {series: 'evbus_subscription_state{instance="b",state="failing",kind="group"}', values: 1x10}
       - {series: 'evbus_subscription_state{instance="c",state="failing",kind="plain"}', values: _ _ 1 1 stale}
-      - {series: 'evbus_state{instance="a",state="failing"}', values: 1x10}
-      - {series: 'evbus_events_handled_total{instance="a",result="failed"}', values: 0+20x10}
-      - {series: 'evbus_events_handled_total{instance="a",result="ok"}', values: 0+1x10}
-      - {series: 'evbus_events_handled_total{instance="old",result="failed"}', values: 0+20x10}
-      - {series: 'evbus_events_handled_total{instance="old",result="ok"}', values: 0+1x10}
     promql_expr_test:
       - expr: count by (instance, severity) (ALERTS{alertstate="firing"})
         eval_time: 6m
         exp_samples:
           - {labels: '{instance="a",severity="page"}', value: 1}
           - {labels: '{instance="b",severity="ticket"}', value: 1}
-          - {labels: '{instance="old",severity="page"}', value: 1}
 
   - name: all workers have crashed, and two gateways report the same figures
     interval: 15s

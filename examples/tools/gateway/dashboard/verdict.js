@@ -98,7 +98,6 @@ const CAUSES = ['stalled', 'failing', 'slow', 'lagging']; // each explains those
 const causeOf = (subscription) => CAUSES.find((state) => isIn(state)(subscription));
 const hasMember = (group, ...causes) => membersOf(group).some((one) => causes.includes(causeOf(one)));
 
-// All versions that report a reason begin it with these words.
 const seesFullRedis = (service) => service.reason?.startsWith('Redis is out of memory');
 
 function isSymptom(state, service, subscription) {
