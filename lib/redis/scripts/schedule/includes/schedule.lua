@@ -8,9 +8,9 @@
 --            "" -> the last ticket; two line feeds and two digits of a node -> see schedule_store.lua
 --
 -- The field is the event's id or, if another channel has that, its id, a line feed and its channel.
--- Version 0.1.0 knows only the first two keys, and replaces, cancels and takes events there. So they
--- decide what waits. Details count only for an envelope that begins with "{ ", which that version
--- never writes. publish_due.lua removes those that are left over.
+-- Version 0.1.0 stored, replaced and cancelled events in the first two keys only, so they decide
+-- what waits. Details count only for an envelope that begins with "{ ", which that version
+-- never wrote. publish_due.lua removes those that are left over.
 --
 --@reads KEYS
 
