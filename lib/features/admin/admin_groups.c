@@ -4,7 +4,6 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/json_write.h"
-#include "base/minmax.h"
 #include "event/match.h"
 #include "features/admin/admin_registry.h"
 #include "features/admin/admin_rows.h"
@@ -101,7 +100,7 @@ static void write_row(struct evb_buf *out, const void *memory)
     evb_json_integer(out, "waiting", row->waiting);
     evb_json_integer(out, "in_hand", row->in_hand);
     evb_json_integer(out, "again", row->again);
-    evb_json_integer(out, "dead", evb_max(row->dead, 0));
+    evb_json_integer(out, "dead", row->dead);
     evb_json_integer(out, "retrying", row->retrying);
     evb_json_integer(out, "dead_dropped", row->dead_dropped);
     evb_json_integer(out, "oldest_ms", row->oldest_ms);

@@ -277,8 +277,8 @@ static void maintain(struct store *store)
         store->upkeep = UPKEEP_RUNNING;
 }
 
-/* Any bus that knows of groups maintains the store, because all members may be of an older
- * version. */
+/* Any bus that knows of groups maintains the store, so that letters are imported and expire while
+ * no member runs. */
 static bool should_maintain(const struct store *store)
 {
     struct evb_redis *redis = &store->part->redis;
