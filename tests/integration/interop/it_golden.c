@@ -2,7 +2,7 @@
  * it_golden.c - what programs and other processes rely on: settings, options, statistics, system
  * events, the envelope, and what is left in Redis. Every line of tests/compat/golden/released.txt, which
  * this program wrote with the released version (EVB_GOLDEN=FILE writes it), must still be true.
- * Lines may be added, never changed.
+ * Lines may be added, and removed once the previous release no longer relies on them.
  */
 #include "harness/must.h"
 #include "harness/bus.h"

@@ -265,12 +265,11 @@ START_TEST(takes_what_it_may)
 }
 END_TEST
 
-/* What a process of the first release leaves, which knows `last` and `added` alone. With `looks` it
- * has a limit of its own, and sets `added` to 0 when it has looked whether that is reached. */
-static void add_as_first_release(int count, int size, bool looks)
+/* What a process of the first release leaves, which knows `last` and `added` alone. */
+static void add_as_first_release(int count, int size)
 {
     static const char script[] =
-        "local count, size, most = unpack(ARGV)\n"
+        "local count, size = unpack(ARGV)\n"
         "local past = redis.call('HMGET', KEYS[2], 'last', 'added')\n"
         "local ms, n = string.match(past[1] or '0-0', '^(%d+)%-(%d+)$')\n"
         "local clock, added = redis.call('TIME'), tonumber(past[2] or 0)\n"
@@ -280,13 +279,10 @@ static void add_as_first_release(int count, int size, bool looks)
         "             string.rep('x', size))\n"
         "end\n"
         "added = added + count * (size + 128)\n"
-        "if added >= most / 16 then added = 0 end\n"
         "redis.call('HSET', KEYS[2], 'last', string.format('%.0f-%d', ms, n + count),\n"
         "           'added', string.format('%d', added))\n"
         "return 1\n";
-    ck_assert_int_eq(server_command(server, "EVAL %s 2 s t %d %d %d", script, count, size,
-                                    looks ? MOST : INT32_MAX),
-                     1);
+    ck_assert_int_eq(server_command(server, "EVAL %s 2 s t %d %d", script, count, size), 1);
 }
 
 static void expect_usage(const char *when)
@@ -296,36 +292,13 @@ static void expect_usage(const char *when)
     ck_assert_msg(of >= 0.9 && of <= 1.1, "%s: %.3f", when, of);
 }
 
-/* What others add is counted, too: by what they have noted, or measured where they did not. */
-START_TEST(counts_what_the_first_release_adds)
-{
-    static const struct {
-        const char *name;
-        int ours, our_size, theirs, their_size;
-    } fleets[] = {{"others add as much", 10, 300, 10, 300},
-                  {"others add large events", 10, 300, 1, 30000},
-                  {"others add small ones", 1, 30000, 10, 300},
-                  {"others add most", 1, 300, 300, 3000}};
-    begin();
-    for (size_t i = 0; i < EVB_COUNT(fleets); i++) {
-        long long round =
-            fleets[i].ours * fleets[i].our_size + fleets[i].theirs * fleets[i].their_size;
-        for (long long added = 0; added < 2 * MOST; added += round) {
-            add_as_first_release(fleets[i].theirs, fleets[i].their_size, true);
-            add(fleets[i].ours, fleets[i].our_size);
-        }
-        expect_usage(fleets[i].name);
-    }
-}
-END_TEST
-
 /* The first release judged by the oldest five nodes, and has left five times as much. */
 START_TEST(trims_what_the_first_release_left)
 {
     begin();
-    add_as_first_release(60, 200, false);
+    add_as_first_release(60, 200);
     for (int i = 0; i < 20; i++)
-        add_as_first_release(50, 20000, false);
+        add_as_first_release(50, 20000);
     ck_assert_int_ge(usage(), 4 * MOST);
     add(1, 300);
     expect_usage("after one event");
@@ -347,7 +320,6 @@ int main(int argc, char **argv)
     tcase_add_test(tests, trims);
     tcase_add_loop_test(tests, trims_by_bytes, 0, (int)EVB_COUNT(sizes));
     tcase_add_loop_test(tests, takes_what_it_may, 0, mixture_count);
-    tcase_add_test(tests, counts_what_the_first_release_adds);
     tcase_add_test(tests, trims_what_the_first_release_left);
     tcase_add_test(tests, trims_by_age_and_keeps_alive);
     tcase_add_test(tests, barrier_removes_invalid_latest_positions);

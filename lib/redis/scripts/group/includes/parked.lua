@@ -2,7 +2,7 @@
 -- reasons for their failures, if any were given, in a hash.
 --
 -- A user without permission for sorted sets records the delay in the entry's idle time instead: the job is due
--- when that reaches FAR. Finding such jobs takes a scan, and older versions take them over at their next check.
+-- when that reaches FAR. Finding such jobs takes a scan.
 
 --@include includes/now.lua
 local RETRY, FAR = '(retry)', 1e12

@@ -10,7 +10,7 @@ local function take_reason(id)
   return reason
 end
 
--- An older version may have taken the job over or settled it. Then only its due time and reason are left.
+-- Version 0.1.0 may have left the due time of a job that it took over or settled.
 local function unpark(id)
   local held, reason = redis.call('XPENDING', KEYS[1], 'evbus', id, id, 1)[1], take_reason(id)
   if not held or held[2] ~= RETRY then return end
