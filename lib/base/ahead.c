@@ -317,9 +317,7 @@ void evb_ahead_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user)
     pthread_mutex_unlock(&lock);
 }
 
-/* The priority puts it after the destructors of a program that contains the library. The lock may
- * never be released by then. */
-__attribute__((destructor(101))) static void notify_of_exit(void)
+void evb_ahead_try_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user)
 {
     enum { ATTEMPTS = 100 };
     for (int attempt = 1; pthread_mutex_trylock(&lock) != 0; attempt++) {
@@ -328,8 +326,7 @@ __attribute__((destructor(101))) static void notify_of_exit(void)
         sched_yield();
     }
     EVB_LIST_EACH(&buses, node)
-        if (bus_of(node)->at_exit)
-            bus_of(node)->at_exit(bus_of(node));
+        fn(bus_of(node), user);
     pthread_mutex_unlock(&lock);
 }
 

@@ -24,7 +24,6 @@ struct evb_ahead {        /* of each bus */
     /* set before joining */
     void (*inspect)(struct evb_ahead *ahead, struct evb_consumers *sum);
     void (*begin_turn)(struct evb_ahead *ahead), (*end_turn)(struct evb_ahead *ahead); /* loop */
-    void (*_Atomic at_exit)(struct evb_ahead *ahead); /* NULL until the bus is complete */
     atomic_bool moved; /* the clock has moved, and the timers have not followed yet */
     /* owned by one evbus_clock_advance() call at a time */
     atomic_bool taken;
@@ -46,6 +45,8 @@ int evb_ahead_turn(int64_t ms, void (*moved)(void *user), void *user);
 struct evb_consumers evb_ahead_inspect(void);
 /* Calls `fn` for each bus, under the lock that keeps them alive. */
 void evb_ahead_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user);
+/* The same at exit, when the lock may never be released: it then does nothing. */
+void evb_ahead_try_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user);
 int64_t evb_ahead_left_ms(void); /* monotonic: when a bus last ended; 0: never */
 
 /* Simulated time skips the heartbeats and renewals of idle buses. Both values are 0 otherwise. */

@@ -131,6 +131,11 @@ void evb_ending_shut(void)
     pthread_rwlock_unlock(&gate);
 }
 
+bool evb_ending_is_shut(void)
+{
+    return atomic_load(&shut);
+}
+
 void evb_ending_begin_lookup(void)
 {
     pthread_mutex_lock(&entrance);

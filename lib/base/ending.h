@@ -15,6 +15,7 @@ bool evb_ending_register(void (*first)(void));
 bool evb_ending_enter(void);
 void evb_ending_leave(void);
 void evb_ending_shut(void); /* for good; returns when the other threads have left */
+bool evb_ending_is_shut(void);
 
 /* Around getaddrinfo(3), which takes locks while it computes, but may also wait for the network.
  * fork() waits until this thread has finished or sleeps, if the system can report that. The child

@@ -4,6 +4,7 @@
 #define EVB_METRICS_H
 #include "base/histogram.h"
 #include <evbus.h>
+#include <stdbool.h>
 
 /* name in evbus_stat() and evbus_stats_json, what it counts */
 #define EVB_COUNTERS(X)                                                                            \
@@ -109,6 +110,7 @@ enum evb_causes {
 enum { EVB_CAUSES_MOST = 20 };
 /* Optional work for each event. The bits share a word, so that hot paths need one test for all. */
 enum { EVB_WATCH_DURATIONS = 1, EVB_WATCH_TRACE = 2, EVB_WATCH_INHERIT = 4 };
+enum { EVB_WATCH_MUTED = 8 }; /* the process exits: call none of the program's code */
 
 struct evb_drop;
 
@@ -141,6 +143,11 @@ void evb_count_cause(struct evb_metrics *metrics, enum evb_causes of, int cause,
 static inline int evb_metrics_watches(const struct evb_metrics *metrics)
 {
     return __builtin_expect(atomic_load_explicit(&metrics->watches, memory_order_acquire), 0);
+}
+
+static inline bool evb_metrics_is_muted(const struct evb_metrics *metrics)
+{
+    return evb_metrics_watches(metrics) & EVB_WATCH_MUTED;
 }
 
 static inline unsigned evb_metrics_shard(void)

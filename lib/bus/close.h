@@ -11,7 +11,8 @@ void evb_bus_free(struct evbus *bus);
 /* Closes the bus at process exit, and drops and reports what is left after the timeout. */
 void evb_bus_exit(struct evbus *bus, int timeout_ms);
 
-/* For close_free.c. The first three need the loop's thread, or a loop that has ended. */
+/* For close_free.c. The first four need the loop's thread, or a loop that has ended. */
+void evb_closing_seal_at_once(struct evbus *bus); /* unless closing has begun */
 void evb_closing_finish(struct evbus *bus);
 void evb_closing_abandon_outboxes(struct evbus *bus);
 void evb_closing_await_results(struct evbus *bus); /* the steps then post `free_job` */

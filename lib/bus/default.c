@@ -1,8 +1,10 @@
 /* default.c - the process's bus, and the door through which any bus goes. Any thread. */
+#include "base/clock.h"
 #include "base/ending.h"
 #include "base/err.h"
 #include "base/fork.h"
 #include "bus/close.h"
+#include "bus/exit.h"
 #include "config/config.h"
 
 static pthread_mutex_t default_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -46,7 +48,9 @@ static void close_default(void)
     pthread_mutex_unlock(&default_lock);
     if (!mine)
         return;
+    int64_t since_ms = evb_clock_mono_ms();
     evb_bus_exit(bus, (int)evb_config_number(bus->config, EVB_CFG_CLOSE_TIMEOUT));
+    evb_exit_count_wait(evb_clock_mono_ms() - since_ms);
     evb_bus_unref(bus);
 }
 

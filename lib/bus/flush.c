@@ -87,9 +87,11 @@ static struct flush *flush_new(struct evbus *bus, evbus_done_fn fn, void *user)
 int evb_flush(struct evbus *bus, evbus_done_fn fn, void *user)
 {
     struct flush *flush = flush_new(bus, fn, user);
-    if (flush)
-        evb_loop_post(&bus->loop, &flush->op.job);
-    return flush ? 0 : EVBUS_ENOMEM;
+    if (!flush)
+        return EVBUS_ENOMEM;
+    flush->op.is_internal = true;
+    evb_loop_post(&bus->loop, &flush->op.job);
+    return 0;
 }
 
 int evbus_flush_async(evbus *bus, evbus_done_fn fn, void *user)

@@ -220,7 +220,7 @@ void evb_op_finish(struct evb_op *op, int result, void *value)
         evb_own_writes_end(op->writes);
     if (op->has_caller)
         answer(op, result, value);
-    else
+    else if (op->is_internal || !evb_metrics_is_muted(&op->bus->metrics))
         call_back(op, result, value);
 }
 

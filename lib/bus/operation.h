@@ -48,6 +48,7 @@ struct evb_op { /* the first member of each operation */
     evbus_done_fn done; /* NULL: none */
     void *user;
     bool has_caller;
+    bool is_internal;              /* `done` is the library's */
     bool needs_redis;              /* it starts only when the first connection attempt has ended */
     struct evb_own_writes *writes; /* part of the operation; NULL: it waits for no events */
 

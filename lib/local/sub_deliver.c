@@ -93,6 +93,9 @@ static EVB_NOINLINE int call_watched(evbus_sub *sub, evbus_event *event, struct 
                                      int watches)
 {
     struct evb_metrics *metrics = sub->metrics;
+    if (evb_metrics_is_muted(metrics)) /* no stage runs, so the event is never acknowledged */
+        return sub->guarded ? EVB_CALL_NONE : 0;
+
     const struct evb_tracer *tracer = watches & EVB_WATCH_TRACE ? &metrics->tracer : NULL;
     bool timed = watches & EVB_WATCH_DURATIONS && evb_thread_samples(thread);
     int64_t began_us = timed ? evb_clock_mono_us() : 0;

@@ -36,13 +36,17 @@ static evbus *open_and_free(evbus_config *config)
 evbus_config *patient_config(void)
 {
     static const char *const timeouts[] = {"redis.connect.timeout", "redis.ping.timeout",
-                                           "request.timeout", "close.timeout"};
+                                           "request.timeout"};
     evbus_config *config = evbus_config_new();
     for (size_t i = 0; config && i < sizeof timeouts / sizeof timeouts[0]; i++)
         if (evbus_config_set(config, timeouts[i], "30s") != 0) {
             evbus_config_free(config);
             return NULL;
         }
+    if (config && evbus_config_set(config, "close.timeout", "0") != 0) {
+        evbus_config_free(config);
+        return NULL;
+    }
     return config;
 }
 
@@ -99,7 +103,6 @@ evbus *bus_with(const char *key, ...)
     evbus_config *config = evbus_config_new();
     va_list args;
     ck_assert_int_eq(evbus_config_set(config, "request.timeout", "30s"), 0);
-    ck_assert_int_eq(evbus_config_set(config, "close.timeout", "30s"), 0);
     va_start(args, key);
     with_pairs(config, key, args);
     va_end(args);

@@ -9,8 +9,9 @@
 #include <evbus.h>
 #include <stdatomic.h>
 
-/* New settings in which redis.connect.timeout, redis.ping.timeout, request.timeout and
- * close.timeout are 30 seconds. All buses of this file start from them; a test of one of these
+/* New settings in which redis.connect.timeout, redis.ping.timeout and request.timeout are 30
+ * seconds. close.timeout is 0, so that evbus_free() ends a bus like a crash, and waits for no
+ * server that the test has stopped. All buses of this file start from them; a test of one of these
  * timers sets its own value. The caller frees. */
 evbus_config *patient_config(void);
 /* Settings that lead to this server's socket, and more pairs of key, value; ends with NULL.

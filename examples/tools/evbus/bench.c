@@ -256,6 +256,8 @@ static int run(struct cli *cli, int argc, char **argv)
     progress_end();
     if (status == CLI_OK)
         report(cli, &bench, spent_us);
+    if (bench.from)
+        evbus_close(bench.from, 0); /* the rest of a failed run is not worth sending */
     evbus_free(bench.from);
     evbus_free(bench.to);
     evbus_unsubscribe(bench.sub);

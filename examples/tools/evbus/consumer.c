@@ -54,9 +54,13 @@ char *consumer_options(const struct consumer *consumer, const char *since, bool 
 int consumer_close(const struct cli *cli, evbus *bus)
 {
     bool closed = evbus_mode(bus) != EVBUS_MODE_DEGRADED;
-    closed = evbus_close(bus, cli_timeout_ms(cli, "close.timeout", CLOSE_MS)) == 0 && closed;
-    if (closed)
+    int rc = evbus_close(bus, cli_timeout_ms(cli, "close.timeout", CLOSE_MS));
+    if (rc == 0 && closed)
         return CLI_OK;
+    if (rc != 0 && rc != EVBUS_ETIMEDOUT) {
+        cli_error("%s", evbus_last_error());
+        return CLI_ERROR;
+    }
     cli_error("Redis has not confirmed the last results, so some events may be delivered again");
     return CLI_DEGRADED;
 }

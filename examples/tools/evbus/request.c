@@ -117,6 +117,8 @@ static int run(struct cli *cli, int argc, char **argv)
     evbus *bus = cli_open(cli);
     int status = bus ? ask(cli, &request, bus, event) : cli->status;
     evbus_event_unref(event);
+    if (bus)
+        evbus_close(bus, 0); /* nobody would read the reply to an unsent request */
     evbus_free(bus);
     return status;
 }

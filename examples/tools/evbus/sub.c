@@ -33,7 +33,7 @@ enum {
     FLAG_TYPE,
     FLAG_BYTES
 };
-enum { TICK_MS = 50, PATIENCE_MS = 1000, LAST_WORDS_MS = 2000 };
+enum { TICK_MS = 50, PATIENCE_MS = 1000 };
 
 struct sub {
     struct cli *cli;
@@ -483,8 +483,6 @@ static int subscribe(struct sub *sub)
 
 static void tear_down(struct sub *sub)
 {
-    if (sub->answers && sub->bus) /* the last answer is on its way */
-        evbus_flush(sub->bus, cli_timeout_ms(sub->cli, "close.timeout", LAST_WORDS_MS));
     unsubscribe(sub);
     evbus_queue_free(sub->queue);
     if (consumer_is_set(&sub->consumer) && (sub->ever || sub->seen))

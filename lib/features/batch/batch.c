@@ -54,6 +54,9 @@ static void drop(struct evbus *bus, struct evb_batch *batch, uint32_t silent, in
                                 .detail = evbus_last_error(),
                                 .type = batch->flags & EVBUS_LOCAL_ONLY ? NULL : type});
     evb_account_lose(&bus->account, silent, rc);
+    if (evb_metrics_is_muted(&bus->metrics))
+        return;
+
     struct evb_thread *thread = evb_callback_enter();
     if (rc == EVBUS_EAWAY)
         tell_members(batch, EVBUS_EVICTED, EVBUS_EFULL, -1);

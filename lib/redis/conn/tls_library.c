@@ -11,6 +11,7 @@
 #include <stdlib.h>
 
 static pthread_once_t once = PTHREAD_ONCE_INIT;
+static void (*_Atomic before_cleanup)(void);
 
 bool evb_tls_cleanup_has_begun(void)
 {
@@ -60,9 +61,27 @@ __attribute__((destructor(101))) static void tls_unload(void)
         evb_ending_shut();
 }
 
+/* OpenSSL refuses a new allocator once it has used the built-in one. NULL changes nothing. */
+static bool may_have_started(void)
+{
+    void *(*allocate)(size_t, const char *, int);
+    CRYPTO_get_mem_functions(&allocate, NULL, NULL);
+    return allocate != CRYPTO_malloc || CRYPTO_set_mem_functions(NULL, NULL, NULL) != 1;
+}
+
+static void announce_cleanup(void)
+{
+    void (*fn)(void) = atomic_load(&before_cleanup);
+    if (fn)
+        fn();
+}
+
 static void start(void)
 {
+    bool may_clean_up = may_have_started();
     OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL);
+    if (may_clean_up)
+        atexit(announce_cleanup);
     evb_ending_register(NULL); /* evbus_default() closes before OpenSSL's exit hook */
     if (evb_platform_is_unloadable())
         atexit(watch_cleanup_at_exit);
@@ -71,6 +90,11 @@ static void start(void)
 }
 
 #endif
+
+void evb_tls_before_cleanup(void (*fn)(void))
+{
+    atomic_store(&before_cleanup, fn);
+}
 
 bool evb_tls_enter(void)
 {

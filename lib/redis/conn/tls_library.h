@@ -10,6 +10,8 @@
 
 /* Inside the gate. Calls of OpenSSL then fail, although the cleanup waits for them. */
 bool evb_tls_cleanup_has_begun(void);
+/* exit() calls `fn` before OpenSSL's own exit hook, if there may be one. */
+void evb_tls_before_cleanup(void (*fn)(void));
 /* evb_ending_enter() for calls of OpenSSL. False: it has been cleaned up. */
 bool evb_tls_enter(void);
 bool evb_tls_is_gone(void); /* call it only for a bus with TLS */

@@ -199,12 +199,13 @@ static void explain(const struct evb_outbox *outbox, const struct evb_item *item
         evb_fail(error, "%s", texts[cause]);
 }
 
-static void report(struct evb_item *item, int outcome, int error, int64_t receivers)
+static void report(const struct evb_outbox *outbox, struct evb_item *item, int outcome, int error,
+                   int64_t receivers)
 {
     struct evb_thread *thread = evb_callback_enter();
     if (item->mark)
         item->mark(error, item->user);
-    else if (item->report)
+    else if (item->report && !evb_metrics_is_muted(outbox->metrics))
         item->report(item->event, outcome, error, receivers, item->user);
     evb_callback_leave(thread);
 }
@@ -323,7 +324,7 @@ void evb_outbox_finish(struct evb_outbox *outbox, struct evb_item *item, int64_t
         leave(outbox, item, EVB_FATE_SETTLED);
     }
     outbox->doubtful = item->sent == EVB_ITEM_IN_DOUBT;
-    report(item, EVBUS_ACKED, 0, receivers);
+    report(outbox, item, EVBUS_ACKED, 0, receivers);
     if (stays) {
         evb_window_add(&outbox->window, item);
         outbox->passed[EVB_FIND_WINDOW] = &outbox->items;
@@ -347,7 +348,7 @@ void evb_outbox_lose(struct evb_outbox *outbox, struct evb_item *item, enum evb_
     outbox->doubtful = item->sent == EVB_ITEM_IN_DOUBT;
     if (item->mark || item->report)
         explain(outbox, item, cause, error);
-    report(item, evb_drop_rules[cause].outcome, error, receivers);
+    report(outbox, item, evb_drop_rules[cause].outcome, error, receivers);
     remove_item(outbox, item);
     if (!outbox->answering)
         evb_account_check_water(outbox->account);
@@ -385,7 +386,7 @@ void evb_outbox_report(struct evb_outbox *outbox, struct evb_item *item)
     } else {
         evb_account_release_reports(account, 1, item->size);
     }
-    report(item, item->outcome, evicted ? EVBUS_EFULL : 0, -1);
+    report(outbox, item, item->outcome, evicted ? EVBUS_EFULL : 0, -1);
     evb_item_free(item);
 }
 

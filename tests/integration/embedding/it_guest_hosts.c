@@ -133,6 +133,13 @@ START_TEST(default_bus_closes_at_exit)
 }
 END_TEST
 
+START_TEST(open_bus_sends_at_exit)
+{
+    expect_delivery("offline return", "");
+    expect_delivery("openssl offline return", "");
+}
+END_TEST
+
 /* The host closes without a timeout. */
 START_TEST(closing_fails_after_openssl_cleanup)
 {
@@ -169,6 +176,7 @@ START_TEST(unclosed_bus_reports_its_events)
 {
     char path[200];
     struct server *server = plan_server();
+    setenv("EVBUS_CLOSE_TIMEOUT", "50ms", 1);
     setenv("EVBUS_BATCH_INTERVAL", "60s", 1);
     setenv("EVBUS_BATCH_EVENTS", "1000", 1);
     for (int form = 0; form < count_forms(); form++)
@@ -186,6 +194,7 @@ START_TEST(unclosed_bus_reports_its_events)
     snprintf(path, sizeof path, "%s/outbox", server->folder);
     setenv("EVBUS_OUTBOX_FILE", path, 1);
     expect_host(STATIC, "offline return", "", NULL);
+    setenv("EVBUS_CLOSE_TIMEOUT", "0", 1); /* or the batch would reach the file */
     expect_host(STATIC, "offline return batch", "", EXIT_LINE);
     server_free(server);
 }
@@ -212,6 +221,7 @@ int main(int argc, char **argv)
     suite_add(suite, "destructor", closes_in_a_destructor, 120);
     suite_add(suite, "constructor", connects_in_a_constructor, 120);
     suite_add(suite, "default", default_bus_closes_at_exit, 120);
+    suite_add(suite, "open", open_bus_sends_at_exit, 120);
     if (OPENSSL_VERSION_MAJOR >= 4)
         suite_add(suite, "cleanup", closes_before_the_destructor_of_openssl, 120);
     else

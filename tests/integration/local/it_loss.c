@@ -155,7 +155,7 @@ START_TEST(refusal_is_reported_before_close_returns)
     publish(1);
     expect_reported("failed_redis", 1);
     publish(30);
-    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
+    ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), EVBUS_EDENIED);
     ck_assert_int_eq(atomic_load(&events), 31);
     ck_assert_int_eq(evbus_stat(bus, "failed_redis"), 31);
 }
@@ -192,7 +192,7 @@ START_TEST(in_flight_when_the_bus_is_freed)
 {
     if (server_skip_in_cluster("stops one server"))
         return;
-    send_to_a_stopped_server("unconfirmed when the bus ended", "evbus_close()");
+    send_to_a_stopped_server("unconfirmed when the bus ended", "raise close.timeout");
     bus_end(bus);
     bus = NULL;
     ck_assert_int_eq(atomic_load(&events), 1);

@@ -67,7 +67,7 @@ START_TEST(close_takes_too_long)
     }
     evbus_free(bus);
     bus = NULL;
-    expect(_i ? "" : "f:t D0 ");
+    expect(_i ? "" : "f:t D-7 ");
     evbus_event_unref(event);
 }
 END_TEST
@@ -239,7 +239,7 @@ static void *waits(void *what)
 START_TEST(waiting_threads)
 {
     pthread_t thread[3];
-    const int want[] = {EVBUS_ECLOSED, EVBUS_EFULL, 0}; /* the event is too old by then */
+    const int want[] = {EVBUS_ECLOSED, EVBUS_EFULL, EVBUS_EFULL}; /* the event has expired */
     void *result;
     evbus_config *config = evbus_config_new();
     evbus_config_set(config, "redis.path", "/nowhere/at/all");

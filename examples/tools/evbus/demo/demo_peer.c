@@ -30,6 +30,7 @@ evbus *demo_open(const char *name, const char *socket)
                                     {"redis.connect.timeout", "60s"},
                                     {"redis.ping.timeout", "60s"},
                                     {"outbox.age", "1h"},
+                                    {"close.timeout", "0"},
                                     {"log.level", "none"}};
     evbus_config *config = evbus_config_new();
     evbus *bus = NULL;

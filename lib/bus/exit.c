@@ -1,0 +1,154 @@
+/*
+ * exit.c - sends the events of the buses that are open at exit(), and reports those that remain.
+ * The exiting thread.
+ *
+ * This runs as late as possible, so that the program's exit hooks and destructors can still use and
+ * close their buses. Its objects are gone by then, so the buses are muted first: they call no
+ * handler, callback or log function any more. exit() may have been called by a signal handler, so
+ * this thread allocates nothing and waits for no lock.
+ */
+#include "bus/exit.h"
+#include "base/clock.h"
+#include "base/ending.h"
+#include "base/plural.h"
+#include "bus/drops.h"
+#include "bus/last_send.h"
+#include "config/url.h"
+#include "redis/conn/tls_library.h"
+#include <poll.h>
+#include <unistd.h>
+
+struct pass {          /* over all buses */
+    bool is_tls_only;  /* it leaves out the others */
+    int64_t waited_ms; /* by this exit so far */
+    bool found;        /* a bus that the exit has to wait for */
+};
+
+static int64_t waited_ms; /* by the earlier steps of the exit */
+
+static bool calls_log_function(struct evbus *bus)
+{
+    const struct evb_log_target *target = atomic_load(&bus->log.target);
+    return target && target->fn != evb_log_print;
+}
+
+static bool has_server(const struct evbus *bus)
+{
+    return bus->wants_redis && !evb_url_is_memory(evb_config_text(bus->config, EVB_CFG_REDIS_PATH));
+}
+
+static bool uses_tls(const struct evbus *bus)
+{
+    return evb_config_number(bus->config, EVB_CFG_TLS_ENABLED);
+}
+
+/* NULL: the pass leaves it out. The pid differs in a child that has run no fork handlers. */
+static struct evbus *select_bus(struct evb_ahead *ahead, const struct pass *pass)
+{
+    struct evbus *bus = evb_container(ahead, struct evbus, ahead);
+    if (atomic_load(&bus->pid) != getpid())
+        return NULL;
+    return !pass->is_tls_only || uses_tls(bus) ? bus : NULL;
+}
+
+/* The loop cannot send while its own thread is exiting. */
+static bool must_send(struct evbus *bus, const struct pass *pass)
+{
+    return has_server(bus) && !bus->owner && !evb_loop_is_here(&bus->loop) &&
+           evb_last_send_limit_ms(bus) > pass->waited_ms && evb_last_send_has_events(bus) &&
+           !(uses_tls(bus) && evb_ending_is_shut());
+}
+
+static void find_unsent(struct evb_ahead *ahead, void *user)
+{
+    struct pass *pass = user;
+    struct evbus *bus = select_bus(ahead, pass);
+    pass->found = pass->found || (bus && must_send(bus, pass));
+}
+
+static void mute_and_send(struct evb_ahead *ahead, void *user)
+{
+    const struct pass *pass = user;
+    struct evbus *bus = select_bus(ahead, pass);
+    if (!bus)
+        return;
+
+    atomic_fetch_or(&bus->metrics.watches, EVB_WATCH_MUTED);
+    if (calls_log_function(bus))
+        atomic_store(&bus->log.level, 0);
+    if (must_send(bus, pass))
+        evb_last_send_start(bus, evb_last_send_limit_ms(bus) - pass->waited_ms, NULL);
+}
+
+/* The loop applies the limit too, unless a handler blocks it. */
+static void find_sending(struct evb_ahead *ahead, void *user)
+{
+    struct pass *pass = user;
+    struct evbus *bus = select_bus(ahead, pass);
+    pass->found = pass->found || (bus && evb_last_send_is_running(bus) && must_send(bus, pass));
+}
+
+static bool any_bus(void (*find)(struct evb_ahead *ahead, void *user), struct pass *pass)
+{
+    pass->found = false;
+    evb_ahead_try_each(find, pass);
+    return pass->found;
+}
+
+static void send_all(bool is_tls_only)
+{
+    struct pass pass = {.is_tls_only = is_tls_only, .waited_ms = waited_ms};
+    if (!any_bus(find_unsent, &pass))
+        return;
+
+    int64_t since_ms = evb_clock_mono_ms() - waited_ms;
+    evb_ahead_try_each(mute_and_send, &pass);
+    while (any_bus(find_sending, &pass)) {
+        poll(NULL, 0, 1);
+        pass.waited_ms = evb_clock_mono_ms() - since_ms;
+    }
+    waited_ms = pass.waited_ms;
+}
+
+static void report_unsent(struct evb_ahead *ahead, void *pass)
+{
+    struct evbus *bus = select_bus(ahead, pass);
+    if (!bus || calls_log_function(bus) ||
+        (!atomic_load(&bus->log.target) && !evb_log_is_unchosen(&bus->log)))
+        return;
+
+    evb_bus_release_log(bus);
+    evb_drops_flush(bus);
+    long long lost = has_server(bus) ? evb_last_send_count_unsaved(bus) : 0;
+    if (lost > 0)
+        evb_log(&bus->log, EVB_LOG_LOSS,
+                "%lld %s unconfirmed when the process exited, and may not have reached Redis: %s",
+                lost, evb_plural(lost, "event was", "events were"),
+                evb_loop_is_here(&bus->loop)
+                    ? "the exit has stopped the bus's event loop; let closing finish first"
+                    : "raise close.timeout, or set outbox.file");
+}
+
+static void send_before_tls_cleanup(void)
+{
+    send_all(true);
+}
+
+/* The priority puts it after the destructors of a program that contains the library, and before
+ * the one that stops using OpenSSL. */
+__attribute__((destructor(102))) static void exit_unload(void)
+{
+    send_all(false);
+    evb_ahead_try_each(report_unsent, &(struct pass){0});
+}
+
+void evb_exit_watch(struct evbus *bus)
+{
+    evb_tls_before_cleanup(send_before_tls_cleanup);
+    atomic_store(&bus->pid, getpid());
+}
+
+void evb_exit_count_wait(int64_t ms)
+{
+    waited_ms += ms;
+}
