@@ -9,6 +9,7 @@
 
 local filter_at = 6
 --@include dead/includes/unread.lua
+local letters = KEYS[6]
 --@include includes/filter.lua
 local from, till, group, id = ARGV[2], ARGV[3], ARGV[4], ARGV[5]
 local source, most = string.match(ARGV[1], '^(%a+) ?(%d*)$')
