@@ -89,7 +89,9 @@ enum {
     EVBUS_NO_HISTORY = 4, /* not kept in Redis: disconnected subscribers miss it */
     EVBUS_BATCH = 8,      /* with others of its type in one event "<type>.batch" */
     EVBUS_FOLLOW_UP = 16, /* a group's job publishes it: no backlog limit refuses it */
-    EVBUS_NO_WAIT = 32    /* EVBUS_EFULL at once, where publish.wait would wait for room */
+    EVBUS_NO_WAIT = 32,   /* EVBUS_EFULL at once, where publish.wait would wait for room */
+    /* With a report: EVBUS_UNKNOWN after 60 s without an outcome. The event stays in the outbox. */
+    EVBUS_REPORT_TIMEOUT = 64
 };
 /* modes of a bus */
 enum {
@@ -230,6 +232,7 @@ void evbus_free(evbus *bus);
 /* Waits until all events accepted before have their final outcome. EVBUS_EFULL, EVBUS_EDENIED,
  * EVBUS_EREMOTE: some were dropped or refused; the message has their number. */
 int evbus_flush(evbus *bus, int timeout_ms);
+/* EVBUS_ETIMEDOUT after 60 s, unless outbox.age or outbox.file is set. */
 int evbus_flush_async(evbus *bus, evbus_done_fn fn, void *user);
 /* Waits until the bus is connected and Redis has confirmed or refused all subscriptions,
  * groups included. */
@@ -352,6 +355,9 @@ evbus_sub *evbus_queue_subscribe(evbus_queue *queue, const char *pattern, const 
 int evbus_queue_next(evbus_queue *queue, int timeout_ms, evbus_event **event, int64_t *tag);
 int evbus_queue_next_many(evbus_queue *queue, int timeout_ms, evbus_event **events, int64_t *tags,
                           int max); /* returns their number */
+/* For a loop: what this thread publishes inherits the ids of `event`, its last pull from the queue,
+ * until it releases the event, pulls again, or passes NULL. */
+int evbus_queue_set_cause(evbus_queue *queue, evbus_event *event);
 /* A descriptor for poll(), readable while the queue is not empty. Never read or close it. */
 int evbus_queue_fd(evbus_queue *queue);
 /* The same for runtimes that read and close what they poll: the caller's own. When it is readable,

@@ -426,8 +426,8 @@ public:
     {
         auto promise = std::make_unique<std::promise<report>>();
         auto future = promise->get_future();
-        checked(evbus_publish_report(raw(), event.raw(), flags, &bus::on_delivery_report,
-                                     promise.get()));
+        checked(evbus_publish_report(raw(), event.raw(), flags | EVBUS_REPORT_TIMEOUT,
+                                     &bus::on_delivery_report, promise.get()));
         (void)promise.release();
         return future;
     }
@@ -629,13 +629,19 @@ public:
         using reference = const event &;
 
         iterator() = default;
-        explicit iterator(const queue *queue) : queue_(queue), ends_(*queue->ends_) { ++*this; }
+        explicit iterator(const queue *queue)
+            : queue_(queue), ends_(*queue->ends_), loop_(queue->raw(), &iterator::end_loop)
+        {
+            ++*this;
+        }
         reference operator*() const noexcept { return *event_; }
         pointer operator->() const noexcept { return &*event_; }
         iterator &operator++()
         {
             event_.reset(); /* before the wait for the next one */
             event_ = queue_->next_in_loop(ends_);
+            if (event_)
+                evbus_queue_set_cause(queue_->raw(), event_->raw());
             return *this;
         }
         void operator++(int) { ++*this; }
@@ -646,8 +652,12 @@ public:
         bool operator!=(const iterator &other) const noexcept { return !(*this == other); }
 
     private:
+        /* An event that the program keeps after the loop is no cause of its later events. */
+        static void end_loop(evbus_queue *raw) noexcept { evbus_queue_set_cause(raw, nullptr); }
+
         const queue *queue_ = nullptr;
-        std::size_t ends_ = 0; /* the queue's count when the loop began */
+        std::size_t ends_ = 0;              /* the queue's count when the loop began */
+        std::shared_ptr<evbus_queue> loop_; /* the last copy of the iterator calls end_loop() */
         std::optional<event> event_;
     };
 

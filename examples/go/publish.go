@@ -125,7 +125,7 @@ const (
 	OutcomeExpired Outcome = C.EVBUS_EXPIRED    // it waited longer than outbox.age or its TTL
 	OutcomeEvicted Outcome = C.EVBUS_EVICTED    // the outbox was full
 	OutcomeFailed  Outcome = C.EVBUS_FAILED     // Redis refused it, or the bus was closed first
-	OutcomeUnknown Outcome = C.EVBUS_UNKNOWN    // the connection broke before Redis answered
+	OutcomeUnknown Outcome = C.EVBUS_UNKNOWN    // Redis has not answered, and may have it or still get it
 )
 
 // Report is a delivery report: see "man 3 evbus_publish".
@@ -137,8 +137,11 @@ type Report struct {
 }
 
 // PublishReport publishes an event and waits for its delivery report. If ctx ends during the wait, the
-// event is still sent.
+// event is still sent. Without a deadline, the wait ends as that of Flush, with OutcomeUnknown.
 func (b *Bus) PublishReport(ctx context.Context, event *Event, flags Flags) (Report, error) {
+	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
+		flags |= C.EVBUS_REPORT_TIMEOUT
+	}
 	var got answer
 	err := b.send(ctx, event, func(raw *C.evbus_event, _ bool) error {
 		var lost error // of an event that was accepted, and must not be published again
@@ -167,11 +170,18 @@ func (b *Bus) PublishReport(ctx context.Context, event *Event, flags Flags) (Rep
 }
 
 // Flush waits until Redis has all that was published, and returns an error if some of it was dropped.
+// If ctx has no deadline, it fails with ErrTimeout after 60 seconds, unless outbox.age or outbox.file is set.
+// The events then stay in the outbox.
 func (b *Bus) Flush(ctx context.Context) error {
-	_, err := b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
-		return C.evbus_queue_flush(queue, tag)
-	})
-	return err
+	_, hasDeadline := ctx.Deadline()
+	for {
+		_, err := b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
+			return C.evbus_queue_flush(queue, tag)
+		})
+		if !hasDeadline || ctx.Err() != nil || !errors.Is(err, ErrTimeout) {
+			return err
+		}
+	}
 }
 
 // Request publishes an event and waits for a reply, until ctx ends or for the setting request.timeout.

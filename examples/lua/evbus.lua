@@ -115,9 +115,8 @@ local FOLLOW_UP, in_job = 16, setmetatable({}, { __mode = "k" })
 -- event of its handler, or else the last one that it took with next(). A forgotten event must still be collected.
 local handled_inputs, taken_inputs = setmetatable({}, { __mode = "kv" }), setmetatable({}, { __mode = "kv" })
 
--- The same for the events of any subscription, which are causes with the setting correlation.inherit. The values of
--- taken_causes are subscriptions.
-local handled_causes, taken_causes = setmetatable({}, { __mode = "kv" }), setmetatable({}, { __mode = "kv" })
+-- The causes of what a coroutine publishes: the event of its handler, and those of its loops by their iterators.
+local handled_causes, loop_causes = setmetatable({}, { __mode = "kv" }), setmetatable({}, { __mode = "k" })
 
 local function this_coroutine()
     return coroutine.running() or "main"
@@ -425,11 +424,56 @@ local function set_data(raw, data, options)
     return lib.evbus_event_set_json(raw, data, #data)
 end
 
--- The event that this coroutine is handling, or nil.
+-- Whether the value is the iterator, or a function that wraps it.
+local function refers_to(value, iterator)
+    if type(value) ~= "function" then
+        return false
+    end
+    for index = 1, debug.getinfo(value, "u").nups do
+        if rawequal(select(2, debug.getupvalue(value, index)), iterator) then
+            return true
+        end
+    end
+    return value == iterator
+end
+
+-- The event of the innermost of these loops that this coroutine is still inside. Lua does not report a `break`, but it
+-- ends the scope of the loop's hidden variable, which holds the iterator.
+local function innermost_event(events)
+    local level, index, found = 2, 1, nil
+    while index > 1 or not found and debug.getinfo(level, "l") do
+        local name, value = debug.getlocal(level, index)
+        if name == "(for generator)" then
+            for iterator, event in pairs(events) do
+                found = refers_to(value, iterator) and event or found
+            end
+        end
+        level, index = name and level or level + 1, name and index + 1 or 1
+    end
+    return found
+end
+jit.off(innermost_event) -- as for the other loops with pairs()
+
+-- The event that this coroutine is handling, or nil. After next(), unrelated work may follow, so only an unfinished
+-- input counts.
 local function current_cause()
     local caller = this_coroutine()
-    local subscription = taken_causes[caller]
-    return handled_causes[caller] or subscription and subscription.latest[caller]
+    if handled_causes[caller] then
+        return handled_causes[caller]
+    end
+    local event = loop_causes[caller] and innermost_event(loop_causes[caller])
+    if event then
+        return event
+    end
+    loop_causes[caller] = nil
+    event = taken_inputs[caller]
+    return event and not event.is_finished and event or nil
+end
+
+local function set_loop_cause(iterator, event)
+    local caller = this_coroutine()
+    loop_causes[caller] = loop_causes[caller] or setmetatable({}, { __mode = "kv" })
+    loop_causes[caller][iterator] = event
 end
 
 -- The library takes the cause from the first call, and the input from the last unfinished one. Without the first, it
@@ -566,11 +610,13 @@ end
 
 --- Tells the group that the event is handled.
 function Event:ack()
+    self.is_finished = true
     return succeeded(lib.evbus_event_ack(self.raw))
 end
 
 --- Tells the group that handling the event has failed: it comes again after the delay (nil: the usual one).
 function Event:nack(delay, extra)
+    self.is_finished = true
     if type(extra) == "string" then
         warn_once("nack() ignores a reason (string); raise an error in a handler, or use reject()")
     end
@@ -579,11 +625,13 @@ end
 
 --- Redelivers a group's job after the delay. It has not failed, and this attempt does not count.
 function Event:postpone(delay)
+    self.is_finished = true
     return succeeded(lib.evbus_event_postpone(self.raw, redelivery_delay(delay, "the delay of postpone()")))
 end
 
 --- Makes a group's event a dead letter without a retry.
 function Event:reject(reason)
+    self.is_finished = true
     return succeeded(lib.evbus_event_reject(self.raw, text_argument(reason, "the reason")))
 end
 
@@ -891,10 +939,11 @@ function Bus:cancel(event_type, id)
     return result == 1
 end
 
---- Waits until Redis has all that was published, or tells what was dropped.
+--- Waits until Redis has all that was published, or tells what was dropped. It fails with ETIMEDOUT after 60 seconds,
+-- unless outbox.age or outbox.file is set; the events then stay in the outbox.
 function Bus:flush(extra)
     if type(extra) == "number" then
-        warn_once("flush() ignores a timeout (number); the setting outbox.age limits its wait")
+        warn_once("flush() ignores a timeout (number); it waits for 60 seconds, or as long as outbox.age says")
     end
     local done, message, code = ask(self, evbus.poll, lib.evbus_queue_flush)
     if not done then
@@ -1088,6 +1137,9 @@ function Subscription:next(timeout)
         warn_once("next() and events() ignore the handler (function); call run()")
     end
     local caller, is_spent = this_coroutine(), self.remaining <= 0
+    if self.latest[caller] then
+        self.latest[caller].is_finished = true
+    end
     self.unfinished[caller], self.latest[caller] = nil, nil
     if self.ended then
         return nil, "the subscription has ended", "ECLOSED"
@@ -1107,21 +1159,8 @@ function Subscription:next(timeout)
         taken_inputs[caller] = event
     end
     self.unfinished[caller] = not self.in_group and event or nil
-    self.latest[caller], taken_causes[caller] = event, self
+    self.latest[caller] = event
     return event
-end
-
--- Whether the value is the iterator, or a function that wraps it.
-local function refers_to(value, iterator)
-    if type(value) ~= "function" then
-        return false
-    end
-    for index = 1, debug.getinfo(value, "u").nups do
-        if rawequal(select(2, debug.getupvalue(value, index)), iterator) then
-            return true
-        end
-    end
-    return value == iterator
 end
 
 local function has_died(loop)
@@ -1210,6 +1249,7 @@ function Subscription:events(timeout)
             self.loops[loop], loop.owner[1] = event, coroutine.running()
             loop.is_in_coroutine = loop.owner[1] ~= nil
         end
+        set_loop_cause(loop.iterator, event)
         return event
     end
     return loop.iterator

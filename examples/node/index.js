@@ -35,6 +35,7 @@ const { checkTracer, traceHandler, tracePublish } = require('./tracing.js');
 const DUPLICATE = -2;
 const FOLLOW_UP = 16;
 const NO_WAIT = 32; // the library must never block the event loop
+const REPORT_TIMEOUT = 64;
 /** @type {string} */
 const version = C.evbus_version();
 
@@ -214,7 +215,8 @@ class Bus {
     checkSignal(signal);
     const { flags, fields } = splitFlags(options, this.#warn);
     return this.#send(type, data, fields, (event) => {
-      const attempt = () => this.#answers.start('evbus_queue_publish', [event, flags], receiversOf, signal);
+      const attempt = () =>
+        this.#answers.start('evbus_queue_publish', [event, flags | REPORT_TIMEOUT], receiversOf, signal);
       return this.#waiters.whenRoom({ event, type, flags, signal }, attempt);
     });
   }

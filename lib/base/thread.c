@@ -135,6 +135,7 @@ EVB_NOINLINE struct evb_thread *evb_thread_adopt(void)
         evb_fail_memory();
         return NULL;
     }
+    thread->has_inherited_call = inherited != NULL;
     return evb_thread_known = thread;
 }
 

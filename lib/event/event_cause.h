@@ -3,10 +3,13 @@
 #define EVB_EVENT_CAUSE_H
 #include "event/event.h"
 
-/* A bus with correlation.inherit is delivering or publishing the event. System events stay
- * unmarked. */
-void evb_event_mark_cause(evbus_event *event);
-/* True if it is published, and it or the event that it is a view of is marked. */
+/* A bus with correlation.inherit is delivering or publishing the event. */
+static inline void evb_event_mark_cause(evbus_event *event)
+{
+    atomic_store_explicit(&event->heritable, true, memory_order_relaxed);
+}
+
+/* True if it, or the event that it is a view of, is marked, published and no system event. */
 bool evb_event_is_cause(const evbus_event *event);
 /* If the building event has no correlation id, copies that of `cause`, and its trace context if the
  * event has none and there is room. If both are then in one flow, records the cause's id, unless

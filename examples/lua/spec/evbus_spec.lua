@@ -74,6 +74,29 @@ describe("a bus without Redis", function()
         own:close()
     end)
 
+    it("passes on no correlation id after next(), or after a loop was left", function()
+        local own = assert(evbus.open({ ["correlation.inherit"] = "yes" }))
+        local inputs, outputs = assert(own:subscribe("in")), assert(own:subscribe("out"))
+        for _, id in ipairs({ "once", "loop", "inside" }) do
+            assert(own:publish("in", nil, { id = id }))
+        end
+        local kept = { assert(inputs:next(0)) }
+        assert(own:publish("out", nil, { id = "after next" }))
+        for event in inputs:events(0) do
+            kept[2], kept[3] = event, assert(inputs:next(0))
+            assert(own:publish("out"))
+            if event then
+                break
+            end
+        end
+        assert(own:publish("out", nil, { id = "after break" }))
+        for _, expected in ipairs({ "after next", "loop", "after break" }) do
+            assert.are.equal(expected, outputs:next(0).correlation)
+        end
+        assert.are.equal(3, #kept)
+        own:close()
+    end)
+
     it("gives each of two loops its own cause #valgrind", function()
         local own = assert(evbus.open({ ["correlation.inherit"] = "yes" }))
         local inputs, outputs, loops = assert(own:subscribe("in")), assert(own:subscribe("out")), {}

@@ -15,8 +15,8 @@ from typing import Any, AsyncIterator, Callable, Dict, List, Literal, NoReturn, 
 from . import _closing
 from ._answer import SLICE, Answer, Report, as_event, as_events, as_none, as_objects, ask, check_may_wait, patient
 from ._answer import in_handler
-from ._arguments import Name, Seconds, as_flags, as_optional_text, as_switch, as_text, as_timeout_ms, as_ttl_ms
-from ._arguments import check_callable, log, warn
+from ._arguments import Name, Seconds, as_flags, as_optional_text, as_switch, as_text, as_timeout, as_timeout_ms
+from ._arguments import as_ttl_ms, check_callable, log, warn
 from ._changes import warn_of_changes
 from ._correlation import correlate
 from ._event import Event, handle_of
@@ -38,6 +38,8 @@ from ._threads import Threads
 
 H = TypeVar("H", bound=Callable[[Event], object])
 T = TypeVar("T")
+
+REPORT_TIMEOUT = 64  # the flag of evbus_publish_report(3)
 
 
 class Flag(IntFlag):
@@ -343,7 +345,7 @@ class Bus:
         event = _event(self._handle, event, data, delay, cause, correlation)
 
         def send(one: Any, bits: int) -> Answer[Report]:
-            return ask(Report._make, api.evbus_publish_report, self.handle, one, bits)
+            return ask(Report._make, api.evbus_publish_report, self.handle, one, bits | REPORT_TIMEOUT)
 
         if self._handle.publish_wait:
             return self._send_waiting(event, as_flags(flags), send)
@@ -581,8 +583,12 @@ class Bus:
         return ask(json.loads, api.evbus_services_json_async, self.handle, -1 if wait_ms is None else wait_ms)
 
     def flush(self, timeout: Optional[Seconds] = None) -> None:
-        """Wait until Redis has accepted or refused all that was published before."""
-        patient(timeout, lib.evbus_flush, self.handle)
+        """Wait until Redis has accepted or refused all that was published before.
+
+        The default timeout is 60 seconds, unless outbox_age or outbox_file is set. The events then stay in the outbox.
+        """
+        seconds = as_timeout(timeout)
+        patient(self._handle.flush_timeout if seconds is None else seconds, lib.evbus_flush, self.handle)
 
     def flush_async(self) -> Answer[None]:
         """flush() without blocking."""
@@ -664,7 +670,7 @@ def _event(
     else:
         event._set_text("correlation", correlation)
     if bus.inherits:
-        inherit(event)
+        inherit(event, bus.has_pulled)
     else:
         name_trigger(event, bus.has_pulled)
     tie_to_input(event)

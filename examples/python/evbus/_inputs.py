@@ -31,11 +31,13 @@ def enter_event(event: Event, is_input: bool, is_job: bool) -> None:
     _inputs.set((*filter(_is_running, _inputs.get()), weakref.ref(event)))
 
 
-def inherit(event: Event) -> None:
-    """Name the cause even if there is none: the library would take the thread's event, which may be another task's."""
-    reference = next(filter(_is_running, reversed(_inputs.get())), None)
+def inherit(event: Event, has_pulled: bool) -> None:
+    """After a pull, name the cause even if there is none: the thread's event may be another task's."""
+    references = _inputs.get()
+    reference = next(filter(_is_running, reversed(references)), None) if references else None
     current = reference() if reference else None
-    api.evbus_event_set_input(event.handle, current.handle if current else None)
+    if current is not None or has_pulled:
+        api.evbus_event_set_input(event.handle, current.handle if current is not None else None)
 
 
 def name_trigger(event: Event, has_pulled: bool) -> None:

@@ -18,6 +18,8 @@ from ._arguments import INT_MAX, as_optional_text, as_path, as_seconds, as_utc, 
 from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, Error, api, borrowed_text, error, lib
 from ._messages import in_python_terms
 
+FLUSH_TIMEOUT = 60.0  # seconds
+
 Option = Union[str, int, bool, timedelta, date, Enum, PurePath]
 Options = Dict[str, Option]
 Setting = Union[Option, bytes, bytearray, memoryview]  # only PEM_SETTINGS take bytes
@@ -188,6 +190,8 @@ class Settings:
         bus.pid = os.getpid()
         bus.close_timeout = as_seconds("close_timeout", self.get("close.timeout"))
         bus.publish_wait = as_seconds("publish_wait", self.get("publish.wait"))
+        if not (as_seconds("outbox_age", self.get("outbox.age")) or self.get("outbox.file")):
+            bus.flush_timeout = FLUSH_TIMEOUT
         bus.inherits = self.get("correlation.inherit").lower() in ("yes", "on", "true", "1")
         bus.lock = threading.RLock()
         bus.handlers = set()

@@ -212,13 +212,22 @@ class Events(Subscription):
         if next(self._taken) == self._limit:
             self._owes_pull = self._has_inputs and self._ends_by_itself
             queue.end()
-        if self._has_inputs or self._bus.inherits:
-            enter_event(event, self._has_inputs, self._in_group)
-            if self._ends_by_itself:
-                self._last = weakref.ref(event)
-        elif not self._explicit:
+        if self._has_inputs:
+            self._enter(event)
+        elif not (self._explicit or self._bus.inherits):
             trigger.set(weakref.ref(event))
         self._bus.has_pulled = True
+        return event
+
+    def _enter(self, event: Event) -> None:
+        enter_event(event, self._has_inputs, self._in_group)
+        if self._ends_by_itself:
+            self._last = weakref.ref(event)
+
+    def _begin_step(self, event: Event) -> Event:
+        """A loop's event is the cause of what its body publishes. After get(), unrelated work may follow."""
+        if self._bus.inherits and not self._has_inputs:
+            self._enter(event)
         return event
 
     def _pull_past_limit(self) -> None:
@@ -237,7 +246,7 @@ class Events(Subscription):
     def __iter__(self) -> Iterator[Event]:
         while True:
             try:
-                event = self.get()
+                event = self._begin_step(self.get())
             except Error as problem:
                 if problem.code != Code.ECLOSED:
                     raise
@@ -350,7 +359,7 @@ class _AsyncLoop:
                     raise
                 break
             if event:
-                return event
+                return self._events._begin_step(event)
             self._events._warn_if_shared(queue)
             await queue.readable()
         raise StopAsyncIteration

@@ -64,13 +64,36 @@ class Causes(unittest.TestCase):
         asyncio.run(main())
         self.expect("bystander", "flow", "after")
 
-    def test_get_is_the_cause_until_the_subscription_ends(self) -> None:
+    def test_an_event_from_get_marks_no_later_work(self) -> None:
         with self.bus.events("in") as events:
-            self.bus.publish("in")
-            event = events.get(60)
-            self.bus.publish("out")
-        self.bus.publish(evbus.Event("out", id="after"))
-        self.expect(event.id, "after")
+            for take in (events.get, lambda timeout: asyncio.run(events.aget(timeout))):
+                self.bus.publish("in")
+                kept = take(60)
+                self.bus.publish(evbus.Event("out", id="later"))
+                self.expect("later")
+                self.assertEqual(kept.type, "in")
+
+    def test_a_loop_is_the_cause_until_it_is_left(self) -> None:
+        with self.bus.events("in") as events, self.bus.events("other") as others:
+            self.bus.publish(evbus.Event("in", id="flow"))
+            self.bus.publish("other")
+            for _event in events:
+                kept = others.get(60)
+                self.bus.publish("out", kept.type)
+                break
+            self.bus.publish(evbus.Event("out", id="after"))
+        self.expect("flow", "after")
+
+    def test_a_job_from_get_is_the_cause_until_it_is_acknowledged(self) -> None:
+        bus = evbus.Bus("memory://causes", correlation_inherit=True)
+        with bus, bus.events("out") as outputs, bus.events("in", group="g") as jobs:
+            jobs.wait(60)
+            bus.publish(evbus.Event("in", id="flow"))
+            job = jobs.get(60)
+            bus.publish("out")
+            job.ack()
+            bus.publish(evbus.Event("out", id="after"))
+            self.assertEqual([outputs.get(60).correlation for _ in range(2)], ["flow", "after"])
 
 
 if __name__ == "__main__":

@@ -25,10 +25,12 @@ static evbus_queue *queue_of(const char *pattern, const char *options)
     return queue;
 }
 
+/* `inherit` NULL: the default. */
 static void start(const char *inherit)
 {
     server = server_start(NULL);
-    bus = server_bus(server, "correlation.inherit", inherit, "lease.ttl", "1m", NULL);
+    bus = server_bus(server, "lease.ttl", "1m", inherit ? "correlation.inherit" : NULL, inherit,
+                     NULL);
     outputs = queue_of("out", NULL);
     inputs = NULL;
 }
@@ -147,16 +149,54 @@ START_TEST(polls_are_no_causes)
 }
 END_TEST
 
-START_TEST(pulled_event_is_the_cause_until_it_is_finished)
+static evbus_event *take_in_loop(evbus_queue *queue)
+{
+    evbus_event *event = must_take(queue);
+    must(evbus_queue_set_cause(queue, event) == 0);
+    return event;
+}
+
+START_TEST(kept_event_marks_no_later_work)
+{
+    start("yes");
+    inputs = queue_of("in", NULL);
+    send_input("once");
+    send_input("loop");
+    evbus_event *once = must_take(inputs);
+    expect_inherited(NULL);
+
+    evbus_event *last = take_in_loop(inputs);
+    expect_inherited("loop");
+    must(evbus_queue_set_cause(inputs, NULL) == 0);
+    expect_inherited(NULL);
+    evbus_event_unref(once);
+    evbus_event_unref(last);
+}
+END_TEST
+
+START_TEST(pulled_job_is_the_cause_until_it_is_completed)
+{
+    start("yes");
+    inputs = queue_of("in", "group=g ack=call");
+    send_input("job");
+    evbus_event *job = must_take(inputs);
+    expect_inherited("job");
+    must(evbus_event_ack(job) == 0);
+    expect_inherited(NULL);
+    evbus_event_unref(job);
+}
+END_TEST
+
+START_TEST(event_of_a_loop_is_the_cause_until_it_is_finished)
 {
     start("yes");
     inputs = queue_of("in", kinds[_i]);
     send_input("first");
     send_input("second");
-    evbus_event *first = must_take(inputs), *none;
+    evbus_event *first = take_in_loop(inputs), *none;
     expect_inherited("first");
     expect_inherited("first"); /* after an event of another queue */
-    evbus_event *second = must_take(inputs);
+    evbus_event *second = take_in_loop(inputs);
     expect_inherited("second");
     evbus_event_unref(second);
     expect_inherited(_i ? "second" : NULL); /* the next pull completes a job */
@@ -188,7 +228,7 @@ START_TEST(program_takes_precedence)
     start("yes");
     inputs = queue_of("in", NULL);
     send_input("flow");
-    evbus_event *input = must_take(inputs), *cause = evbus_event_new("other"), *event;
+    evbus_event *input = take_in_loop(inputs), *cause = evbus_event_new("other"), *event;
     ck_assert_int_eq(evbus_event_set_correlation(event = evbus_event_new("out"), "own"), 0);
     publish(event);
     expect_output("own", NULL);
@@ -212,7 +252,7 @@ START_TEST(event_without_room_for_the_trace_is_published)
     start("yes");
     inputs = queue_of("in", NULL);
     send_input("flow");
-    evbus_event *input = must_take(inputs), *event = evbus_event_new("out");
+    evbus_event *input = take_in_loop(inputs), *event = evbus_event_new("out");
     char name[16] = "a";
     for (int i = 0; evbus_event_set_attr(event, name, "") == 0; i++)
         snprintf(name, sizeof name, "a%d", i);
@@ -227,7 +267,7 @@ START_TEST(event_of_the_same_flow_records_its_cause)
     start(_i ? "yes" : "no");
     inputs = queue_of("in", NULL);
     send_input("flow");
-    evbus_event *input = must_take(inputs), *first = evbus_event_new("out"), *event;
+    evbus_event *input = take_in_loop(inputs), *first = evbus_event_new("out"), *event;
     ck_assert_int_eq(evbus_event_set_correlation(first, "flow"), 0);
     publish(evbus_event_ref(first));
     expect_output("flow", _i ? TRACE : NULL);
@@ -365,7 +405,9 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, handlers_pass_on_the_ids, 0, KINDS);
     tcase_add_test(tests, nothing_is_inherited_without_the_setting);
     tcase_add_test(tests, polls_are_no_causes);
-    tcase_add_loop_test(tests, pulled_event_is_the_cause_until_it_is_finished, 0, QUEUE_KINDS);
+    tcase_add_test(tests, kept_event_marks_no_later_work);
+    tcase_add_test(tests, pulled_job_is_the_cause_until_it_is_completed);
+    tcase_add_loop_test(tests, event_of_a_loop_is_the_cause_until_it_is_finished, 0, QUEUE_KINDS);
     tcase_add_loop_test(tests, input_names_one_of_several_events, 0, 2);
     tcase_add_test(tests, program_takes_precedence);
     tcase_add_test(tests, event_without_room_for_the_trace_is_published);

@@ -57,6 +57,7 @@ pub const EVBUS_NO_HISTORY: c_int = 4;
 pub const EVBUS_BATCH: c_int = 8;
 pub const EVBUS_FOLLOW_UP: c_int = 16;
 pub const EVBUS_NO_WAIT: c_int = 32;
+pub const EVBUS_REPORT_TIMEOUT: c_int = 64;
 
 pub const EVBUS_OBSTACLE_NONE: c_int = 0;
 pub const EVBUS_OBSTACLE_PASSING: c_int = 1;
@@ -257,6 +258,7 @@ extern "C" {
         tags: *mut i64,
         max: c_int,
     ) -> c_int;
+    pub fn evbus_queue_set_cause(queue: *mut evbus_queue, event: *mut evbus_event) -> c_int;
     pub fn evbus_queue_fd(queue: *mut evbus_queue) -> c_int;
     pub fn evbus_queue_fd_dup(queue: *mut evbus_queue) -> c_int;
     pub fn evbus_queue_expect_consumer(queue: *mut evbus_queue, on: c_int) -> c_int;

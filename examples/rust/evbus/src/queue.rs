@@ -126,7 +126,10 @@ impl Iterator for Events<'_> {
             let is_ending =
                 queue.ends.load(Ordering::SeqCst) != self.ends_before && !queue.has_subscriptions();
             match queue.take(if is_ending { 0 } else { END_CHECK_MS }) {
-                Ok(Some(event)) if !is_final_answer(&event) => return Some(event),
+                Ok(Some(event)) if !is_final_answer(&event) => {
+                    unsafe { sys::evbus_queue_set_cause(queue.raw(), event.raw()) };
+                    return Some(event);
+                }
                 Ok(Some(_)) if !queue.has_subscriptions() => {
                     queue.ends.fetch_add(1, Ordering::SeqCst);
                 }
@@ -136,5 +139,12 @@ impl Iterator for Events<'_> {
                 Err(error) => panic!("{error}"),
             }
         }
+    }
+}
+
+/// An event that the program keeps after the loop is no cause of its later events.
+impl Drop for Events<'_> {
+    fn drop(&mut self) {
+        unsafe { sys::evbus_queue_set_cause(self.queue.raw(), ptr::null_mut()) };
     }
 }
