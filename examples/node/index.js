@@ -18,7 +18,7 @@ const { atExit, checkPublished, closeBus } = require('./closing.js');
 const { correlated, currentCorrelation, withCorrelation } = require('./correlation.js');
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
 const { deliveryOf, Event, letterHandle, readEvents } = require('./event.js');
-const { currentInput, trigger } = require('./inputs.js');
+const { currentInput } = require('./inputs.js');
 const { ERROR, toLog, toWarn, WARNING } = require('./log.js');
 const { reword } = require('./messages.js');
 const { C, check, ECLOSED, EvbusError, takeText, waitFor } = require('./native.js');
@@ -472,7 +472,7 @@ class Bus {
     const input = currentInput();
     const ids = !this.#host.inherits ? undefined : cause ? causeIds(cause) : input?.ids;
     const tied = (/** @type {bigint} */ event) => {
-      (input ?? trigger.delivery)?.tie(event);
+      input?.tie(event);
       deliveryOf(cause)?.tie(event); // it takes precedence while it is unfinished
       return send(event);
     };

@@ -22,7 +22,7 @@ from ._correlation import correlate
 from ._event import Event, handle_of
 from ._group import Group
 from ._handler import Callback, Spec, Trace
-from ._inputs import in_job, inherit, name_trigger, tie_to_input
+from ._inputs import in_job, inherit, tie_to_input
 from ._isolation import on_new_thread
 from ._job_list import JobPage, JobState
 from ._lib import BusHandle, Code, Error, Timeout, api, borrowed_text, error, lib
@@ -671,8 +671,6 @@ def _event(
         event._set_text("correlation", correlation)
     if bus.inherits:
         inherit(event, bus.has_pulled)
-    else:
-        name_trigger(event, bus.has_pulled)
     tie_to_input(event)
     return event
 

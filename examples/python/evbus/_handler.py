@@ -19,7 +19,7 @@ from ._calls import Call
 from ._connections import Connections
 from ._correlation import enter_handler
 from ._event import Event
-from ._inputs import enter_event, trigger
+from ._inputs import enter_event
 from ._isolation import Eraser, local_eraser
 from ._lib import EVENT_FN, FREE_FN, BusHandle, Code, Error, api, error, interrupts, lib
 from ._options import ACKS, SHARED, Options, option_string, refuse_resumable
@@ -121,7 +121,6 @@ class Handler(Subscription):
         """Call a plain function. LATER: it has returned a future, or completes the event itself."""
         enter_handler(event)
         if not self._is_tracked:
-            trigger.set(weakref.ref(event))
             result = self._call_function(event)
             event._has_returned = True
             return result

@@ -8,16 +8,13 @@ from __future__ import annotations
 
 import weakref
 from contextvars import ContextVar
-from typing import Optional, Tuple
+from typing import Tuple
 
-from ._lib import Error
 from ._event import Event
 from ._lib import api
 
 # Weak references, because a task can outlive the input that created it, and closing waits for an event that is held.
 _inputs: ContextVar[Tuple[weakref.ref[Event], ...]] = ContextVar("evbus_inputs", default=())
-# The event of any other subscription that the context works on. The library needs it only to name a cycle.
-trigger: ContextVar[Optional[weakref.ref[Event]]] = ContextVar("evbus_trigger", default=None)
 
 
 def _is_running(reference: weakref.ref[Event]) -> bool:
@@ -38,19 +35,6 @@ def inherit(event: Event, has_pulled: bool) -> None:
     current = reference() if reference else None
     if current is not None or has_pulled:
         api.evbus_event_set_input(event.handle, current.handle if current is not None else None)
-
-
-def name_trigger(event: Event, has_pulled: bool) -> None:
-    """After a pull, name the trigger even if there is none, for the same reason as inherit()."""
-    reference = trigger.get()
-    current = reference() if reference else None
-    try:
-        if current is not None and not current._has_returned:
-            api.evbus_event_set_input(event.handle, current._address or current.handle)
-        elif has_pulled:
-            api.evbus_event_set_input(event.handle, None)
-    except Error:
-        pass  # the event is already published, which the publish call reports
 
 
 def tie_to_input(event: Event) -> None:

@@ -18,7 +18,7 @@ from ._answer import patient, timed_out
 from ._arguments import Seconds, as_timeout, check_callable, log, warn
 from ._correlation import enter_handler
 from ._event import Event
-from ._inputs import enter_event, trigger
+from ._inputs import enter_event
 from ._isolation import await_in, on_new_thread
 from ._lib import BusHandle, Code, Error, EventHandle, SubHandle, Timeout, api, error, lib
 from ._options import ACKS, SHARED, Options, option_string, refuse_resumable
@@ -214,8 +214,6 @@ class Events(Subscription):
             queue.end()
         if self._has_inputs:
             self._enter(event)
-        elif not (self._explicit or self._bus.inherits):
-            trigger.set(weakref.ref(event))
         self._bus.has_pulled = True
         return event
 

@@ -9,7 +9,6 @@ import functools
 import inspect
 import signal
 import traceback
-import weakref
 from contextlib import nullcontext
 from typing import List, Optional
 
@@ -18,7 +17,7 @@ from ._calls import Call
 from ._correlation import enter_handler
 from ._event import Event
 from ._handler import Handler, Spec, refuse_unfinished
-from ._inputs import enter_event, trigger
+from ._inputs import enter_event
 from ._isolation import await_in
 from ._lib import BusHandle, Code, error, lib
 from ._memory import memory
@@ -263,8 +262,6 @@ class _Run:
             if handler._is_tracked:
                 event._in_handler = True
                 context.run(enter_event, event, handler._has_inputs, handler._in_group)
-            else:
-                context.run(trigger.set, weakref.ref(event))
             call = Call(event, self.loop) if stores else None
             try:
                 await await_in(context, self._call_with_timeout(event, call) if self._timeout else self._call(event))
