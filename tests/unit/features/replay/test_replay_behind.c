@@ -279,6 +279,63 @@ START_TEST(verdict_outlasts_a_connection)
 }
 END_TEST
 
+START_TEST(new_connection_subscribes_to_the_left_channel)
+{
+    struct subscriber *behind = start_absent("from=all");
+    ck_assert_int_gt(server_command(real, "CLIENT KILL TYPE pubsub"), 0);
+    RUN_UNTIL(evbus_stat(bus, "connects") == 2);
+
+    await_confirmation(behind);
+    ck_assert_msg(!recorder_has(&behind->got, 0, sent), "confirmed only after catching up");
+    expect_all(behind);
+}
+END_TEST
+
+/* The bus did not receive that event, so only its number shows that it is old. */
+START_TEST(resent_event_of_the_absence_is_a_duplicate)
+{
+    static const char resend[] =
+        "local entry = redis.call('XREVRANGE', KEYS[1], '+', '-', 'COUNT', 2)[2][2] "
+        "return redis.call('PUBLISH', entry[2], entry[4])";
+    struct subscriber *behind = start_absent("from=all");
+    RUN_UNTIL(server_command(real, "PUBSUB NUMPAT") == 0);
+    publish(1);
+    expect_all(behind);
+    struct subscriber *late = add("t.*", "");
+    await_confirmation(late);
+
+    ck_assert_int_eq(server_command(real, "EVAL %s 1 evbus:history:{0}", resend), 1);
+    publish(1);
+    RUN_UNTIL(recorder_has(&late->got, 0, sent));
+    ck_assert_int_eq(recorder_received(&late->got), 1);
+}
+END_TEST
+
+static const struct {
+    const char *left, *live;
+} overlaps[] = {{"t.a", "t.*"}, {"t.*", "glob:t.?"}};
+
+/* Of the copies that Redis sends of a message, the one for the left channel would report it. */
+START_TEST(oversized_event_is_reported_while_another_channel_is_left)
+{
+    publish(STORED);
+    open_at(real->url, "event.max.bytes", "4KiB");
+    struct subscriber *behind = add(overlaps[_i].left, "from=all");
+    struct subscriber *present = add(overlaps[_i].live, "");
+    await_confirmation(present);
+    outrun(reader_of(behind));
+    ck_assert(is_left(behind) && !is_left(present));
+    RUN_UNTIL(server_publish(real, "evbus:events:t.a", "{}", 2) == 1);
+
+    evbus_event *large = event_numbered("t.a", 0, 0, 16384);
+    must(evbus_publish_event(publisher, large, EVBUS_NO_HISTORY) > 0);
+    evbus_event_unref(large);
+    publish(1);
+    RUN_UNTIL(recorder_has(&present->got, 0, sent));
+    ck_assert_int_eq(log_count("may be missing", "event.max.bytes"), 1);
+}
+END_TEST
+
 static void publish_unstored(void)
 {
     evbus_event *event = evbus_event_new("t.unstored");
@@ -436,6 +493,10 @@ int main(int argc, char **argv)
                         (int)EVB_COUNT(newcomers));
     tcase_add_test(tests, bus_returns_when_the_load_falls);
     tcase_add_test(tests, verdict_outlasts_a_connection);
+    tcase_add_test(tests, new_connection_subscribes_to_the_left_channel);
+    tcase_add_test(tests, resent_event_of_the_absence_is_a_duplicate);
+    tcase_add_loop_test(tests, oversized_event_is_reported_while_another_channel_is_left, 0,
+                        (int)EVB_COUNT(overlaps));
     tcase_add_loop_test(tests, unstored_events_are_a_gap, 0, 2);
     tcase_add_test(tests, refused_history_ends_the_absence_with_a_gap);
     tcase_add_test(tests, lost_ground_is_logged_once);
