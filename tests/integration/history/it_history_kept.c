@@ -145,13 +145,13 @@ START_TEST(idle_keys_expire)
     expect_connected(bus, SOON);
     publish(bus, "t.a", 0, 1, 1);
     snprintf(node, sizeof node, "%s", evbus_node(bus));
-    bus_end(bus);
     for (size_t i = 0; i < 3; i++) {
         long long left = server_command(server, "PTTL %s", keys[i]);
         ck_assert_msg(left > idle_ms - 60000 && left <= idle_ms, "%s: %lld", keys[i], left);
     }
     long long left = server_command(server, "PTTL " STREAM_MARK "%s", node);
     ck_assert_msg(left > idle_ms - 60000 && left <= idle_ms, "the mark: %lld", left);
+    bus_end(bus);
     ck_assert_int_eq(server_command(server, "DBSIZE"), 4);
     server_free(server);
 }
