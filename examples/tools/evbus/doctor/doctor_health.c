@@ -146,11 +146,13 @@ static void check_memory(struct doctor *doctor)
         return;
     }
     long long most = atoll(limit);
+    const char *evictable = strncmp(policy, "volatile", 8) == 0
+                                ? "the history, dead letters, checkpoints and claims"
+                                : "waiting jobs, scheduled events and all other data of the bus";
     if (strcmp(policy, "noeviction") != 0)
         doctor_say(doctor, "memory", DOCTOR_WARNING,
-                   "maxmemory-policy is %s: %s Redis may evict the history and leases\n%s "
-                   "maxmemory-policy noeviction",
-                   policy, most ? "when memory is short," : "once maxmemory is set,",
+                   "maxmemory-policy is %s: %s Redis may delete %s\n%s maxmemory-policy noeviction",
+                   policy, most ? "when memory is short," : "once maxmemory is set,", evictable,
                    how_to_set(doctor));
     else if (is_full)
         return;
