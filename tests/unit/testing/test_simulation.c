@@ -1,4 +1,5 @@
 /* test_simulation.c - a bus on memory:// that outlives tests, long times and blocked handlers. */
+#include "harness/log.h"
 #include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
@@ -353,6 +354,35 @@ START_TEST(clear_discards_silently_and_forgets_losses_and_gaps)
 }
 END_TEST
 
+START_TEST(clear_discards_scheduled_events_without_a_gap)
+{
+    publish(DAY_MS);
+    advance(60000);
+    clear();
+    advance(60000);
+    ck_assert_int_eq(gaps, 0);
+}
+END_TEST
+
+START_TEST(expired_history_is_no_loss_of_scheduled_events)
+{
+    bus_end(bus);
+    bus = bus_with("redis.url", URL, "reconnect.backoff", "1h", "reconnect.backoff.max", "1h",
+                   "redis.ping.interval", "1h", NULL);
+    log_watch(bus);
+    publish(30 * DAY_MS);
+    advance(60000);
+
+    must(evbus_memory_set(URL, EVBUS_TEST_AWAY) == 0);
+    advance(3 * DAY_MS);
+    must(evbus_memory_set(URL, EVBUS_TEST_SERVES) == 0);
+    must(evbus_reconnect(bus) == 0);
+    advance(60000);
+    ck_assert_int_eq(evbus_stat(bus, "connects"), 2);
+    ck_assert_int_eq(log_count("scheduled events were waiting"), 0);
+}
+END_TEST
+
 static int forward(evbus_sub *sub, evbus_event *event, void *user)
 {
     handle_count(sub, event, user);
@@ -592,6 +622,8 @@ int main(int argc, char **argv)
     tcase_add_loop_test(leftovers, clear_discards_retries_and_states, 0, RETRYING);
     tcase_add_loop_test(leftovers, clear_ends_a_pause_for_lack_of_room, 0, 3);
     tcase_add_test(leftovers, clear_discards_silently_and_forgets_losses_and_gaps);
+    tcase_add_test(leftovers, clear_discards_scheduled_events_without_a_gap);
+    tcase_add_test(leftovers, expired_history_is_no_loss_of_scheduled_events);
     tcase_add_test(leftovers, held_event_is_failing_throughout_a_long_backoff);
     suite_add_tcase(suite, leftovers);
     suite_set_timeout(blocked, 120);
