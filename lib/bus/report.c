@@ -6,7 +6,6 @@
 #include "base/json_write.h"
 #include "bus/feature.h"
 #include "bus/health.h"
-#include "bus/publish.h"
 #include "bus/subscribe.h"
 #include "config/url.h"
 #include <stdio.h>
@@ -410,12 +409,4 @@ char *evbus_health_json(const evbus *bus)
     evb_json_integer(&out, "uptime_ms", gauge_uptime(bus));
     evb_json_text(&out, "version", evbus_version());
     return take_report(&out);
-}
-
-int evbus_publish_report(evbus *bus, evbus_event *event, int flags, evbus_report_fn fn, void *user)
-{
-    if (!fn)
-        return evb_fail(EVBUS_EINVAL, "evbus_publish_report: no report function (NULL)");
-    flags &= ~EVBUS_REPORT_TIMEOUT; /* outbox.age ends the wait */
-    return evb_publish(bus, event, flags, &(struct evb_publish){.report = fn, .user = user});
 }

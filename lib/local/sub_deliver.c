@@ -101,8 +101,6 @@ static EVB_NOINLINE int call_watched(evbus_sub *sub, evbus_event *event, struct 
     int64_t began_us = timed ? evb_clock_mono_us() : 0;
     if (timed)
         evb_time_delivery(metrics, event);
-    if (watches & EVB_WATCH_INHERIT)
-        evb_event_mark_cause(event);
     if (tracer)
         tracer->fn(EVBUS_TRACE_HANDLE, event, 0, tracer->user);
     int rc = sub->fn(sub, event, sub->user);
@@ -125,6 +123,16 @@ struct caller {
     bool *has_error; /* evb_failure_flag() */
 };
 
+/* Marks the event as a cause, once for all its handlers. Returns the watches that concern each
+ * call. */
+static inline int watch_event(const evbus_sub *sub, evbus_event *event)
+{
+    int watches = atomic_load_explicit(&sub->metrics->watches, memory_order_acquire);
+    if (event && watches & EVB_WATCH_INHERIT)
+        evb_event_mark_cause(event);
+    return watches & ~EVB_WATCH_INHERIT;
+}
+
 /* `handling` is separate because its address escapes, which would keep the caller out of
  * registers. */
 static inline struct caller caller_begin(const evbus_sub *sub, evbus_event *event,
@@ -133,8 +141,8 @@ static inline struct caller caller_begin(const evbus_sub *sub, evbus_event *even
     bool *has_error = evb_failure_flag();
     *handling = (struct evb_handling){event, sub->keeper, thread->handling, 0, *has_error};
     thread->handling = handling;
-    return (struct caller){event, thread, evb_hazard_hold(thread, NULL),
-                           evb_metrics_watches(sub->metrics), has_error};
+    return (struct caller){event, thread, evb_hazard_hold(thread, NULL), watch_event(sub, event),
+                           has_error};
 }
 
 static inline void caller_end(const struct caller *caller, const struct evb_handling *handling)
@@ -179,8 +187,9 @@ static inline __attribute__((always_inline)) void call(evbus_sub *sub, unsigned 
     if (atomic_load(&sub->state) == EVB_SUB_LIVE) {
         thread->callbacks++;
         *by->has_error = false;
-        int rc = by->watches ? call_watched(sub, by->event, thread, by->watches)
-                             : sub->fn(sub, by->event, sub->user);
+        int rc = __builtin_expect(by->watches, 0)
+                     ? call_watched(sub, by->event, thread, by->watches)
+                     : sub->fn(sub, by->event, sub->user);
         evb_callback_leave(thread);
         if (rc == 0) {
             thread->handled++;
@@ -461,7 +470,7 @@ static unsigned call_step(evbus_sub *sub, const struct step *step, struct evb_th
     unsigned done = 0;
     do {
         handling.event = by.event = step->items[done].event;
-        by.watches = evb_metrics_watches(sub->metrics);
+        by.watches = watch_event(sub, by.event);
         thread->handling = &handling;
         if (!is_dropped(sub, by.event))
             call(sub, 0, &by);
