@@ -189,6 +189,8 @@ static void on_line_report(evbus_event *event, int outcome, int error, int64_t r
 static void on_flushed(int result, void *user)
 {
     struct pub *pub = user;
+    if (result == EVBUS_ETIMEDOUT && evbus_flush_async(pub->bus, on_flushed, pub) == 0)
+        return; /* only --timeout ends the wait */
     if (result != 0 && result != EVBUS_ECLOSED && result != pub->flush_result && !pub->is_single)
         cli_error("follow-ups were not confirmed by Redis: %s", evbus_last_error());
     pub->flush_result = result;

@@ -88,12 +88,21 @@ static void check_confirmations(struct doctor *doctor, const struct replicas *re
                    count, needed, remedy_for(replicas));
 }
 
+/* 0: events wait without a limit, or not at all. */
+static int64_t outbox_age_ms(struct doctor *doctor)
+{
+    int64_t age_ms;
+    if (strcmp(doctor_text(doctor, "outbox.full"), "off") == 0 ||
+        cli_duration(doctor_text(doctor, "outbox.age"), 0, INT64_MAX, &age_ms) != 0)
+        return 0;
+    return age_ms;
+}
+
 void doctor_failover_time(struct doctor *doctor, const char *setting, int64_t detection_ms)
 {
     const char *age = doctor_text(doctor, "outbox.age");
-    int64_t age_ms, failover_ms = detection_ms + TAKEOVER_MS;
-    if (strcmp(doctor_text(doctor, "outbox.full"), "off") == 0 ||
-        cli_duration(age, 0, INT64_MAX, &age_ms) != 0 || failover_ms < age_ms)
+    int64_t age_ms = outbox_age_ms(doctor), failover_ms = detection_ms + TAKEOVER_MS;
+    if (age_ms == 0 || failover_ms < age_ms)
         return;
     long long seconds = (failover_ms + 999) / 1000;
     doctor_say(doctor, "failover", DOCTOR_WARNING,
@@ -108,7 +117,8 @@ static void check_node_timeout(struct doctor *doctor, const struct replicas *rep
 {
     static const char name[] = "cluster-node-timeout";
     char value[16];
-    if (!doctor_text(doctor, "cluster.nodes")[0] || replicas->listed == 0)
+    if (!doctor_text(doctor, "cluster.nodes")[0] || replicas->listed == 0 ||
+        outbox_age_ms(doctor) == 0)
         return;
     if (doctor_config(doctor, name, value, sizeof value))
         doctor_failover_time(doctor, name, atoll(value) * 3 / 2);

@@ -22,7 +22,7 @@ function firstLimit({ events, limit, bytes, bytes_limit: bytesLimit }, { age, wa
     const perEvent = bytes / events;
     /** @type {[string, number][]} */
     const limits = [
-        ['outbox.age', settingMs(age) - waiting],
+        ['outbox.age', (settingMs(age) || Infinity) - waiting],
         ['outbox.events', (1000 * (limit - events)) / rate],
         ['outbox.bytes', (1000 * (bytesLimit - bytes)) / perEvent / rate],
     ];
@@ -50,14 +50,17 @@ function outboxText(outbox, past, rate) {
         return 'Events are not buffered (outbox.full=off).';
     if (amount)
         return `The outbox is full (${amount}): ${whenFull[full]}.`;
-    if (lost)
+    if (lost && settingMs(age))
         return `Events that wait longer than ${age} are lost (outbox.age).`;
     if (!events)
         return 'The outbox is empty.';
     const [name, left] = firstLimit(outbox, past, rate);
+    const holds = `The outbox holds ${plural(events, 'event')} of at most ${count(limit)}.`;
+    if (!Number.isFinite(left))
+        return holds;
     const end = name === 'outbox.age' ? `The oldest expires in ${duration(left)} (outbox.age=${age}).`
         : `At the current rate, it is full in ${duration(left)} (${name}).`;
-    return `The outbox holds ${plural(events, 'event')} of at most ${count(limit)}. ${end}`;
+    return `${holds} ${end}`;
 }
 
 function hopeText({ events }, isOff) {

@@ -1,7 +1,7 @@
 // status.js - the view Gateway: its Redis connection, rates, backlogs, losses and slow consumers.
 import { isLive } from './events.js';
 import { outage } from './outage.js';
-import { byId, count, draw, duration, make, milliseconds, perSecond, plural, say, size, steady } from './text.js';
+import { byId, count, draw, duration, make, milliseconds, perSecond, plural, say, settingMs, size, steady } from './text.js';
 import { alarming, badge, numeric, patch, stateColumn, table } from './view.js';
 
 const FULL = 0.8; // of a limit: from here on it needs action
@@ -159,7 +159,8 @@ const outboxLimit = () => (state.outbox.reached === 'outbox.bytes'
 /** @type {[key: string, name: string, advice: any, unit?: string][]} */
 const losses = [
     ['evicted', 'Outbox full', outboxLimit],
-    ['expired', 'Expired in the outbox', () => raise('outbox.age', state.outbox.age)],
+    ['expired', 'Expired in the outbox', () => (settingMs(state.outbox.age) ? raise('outbox.age', state.outbox.age)
+        : 'their time to live has ended')],
     ['dropped_away', 'Not buffered during an outage', 'because of outbox.full=off'],
     ['failed_redis', 'Rejected by Redis', 'see the log of the gateway'],
     ['unknown', 'In flight at a disconnect', 'Redis may or may not have these events'],
