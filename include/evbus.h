@@ -73,7 +73,8 @@ enum {
     EVBUS_EFORK = -15,        /* the handle belongs to the parent process */
     EVBUS_ENORESPONDER = -16, /* there is no subscriber for a request */
     EVBUS_EREMOTE = -17,      /* refused by a responder, or by Redis */
-    EVBUS_ESYS = -18          /* a system call failed */
+    EVBUS_ESYS = -18,         /* a system call failed */
+    EVBUS_EPARTIAL = -19      /* the event was published, but a full receiver has missed it */
 };
 /* Where an event was accepted: bits of the result of the publish functions. */
 enum {
@@ -89,9 +90,10 @@ enum {
     EVBUS_NO_HISTORY = 4, /* not kept in Redis: disconnected subscribers miss it */
     EVBUS_BATCH = 8,      /* with others of its type in one event "<type>.batch" */
     EVBUS_FOLLOW_UP = 16, /* a group's job publishes it: no backlog limit refuses it */
-    EVBUS_NO_WAIT = 32,   /* EVBUS_EFULL at once, where publish.wait would wait for room */
+    EVBUS_NO_WAIT = 32,   /* the call does not wait for room, as on an event loop */
     /* With a report: EVBUS_UNKNOWN after 60 s without an outcome. The event stays in the outbox. */
-    EVBUS_REPORT_TIMEOUT = 64
+    EVBUS_REPORT_TIMEOUT = 64,
+    EVBUS_TRY = 128 /* EVBUS_EFULL where the call would wait for room: repeat it later */
 };
 /* modes of a bus */
 enum {
@@ -267,8 +269,8 @@ int evbus_set_thread_correlation(const char *id);
 /* That id, else the one of the running handler's event, else NULL. Valid until the next set or the
  * handler's return. */
 const char *evbus_thread_correlation(void);
-/* For callers of EVBUS_NO_WAIT: what had no room, if publish.wait made this thread's last failure.
- * Sets *id, unless it is NULL, to a number for that outbox or backlog, or to 0. */
+/* For callers of EVBUS_TRY: what had no room, if that caused this thread's last failure. Sets *id,
+ * unless it is NULL, to a number for that outbox or backlog, or to 0. */
 enum {
     EVBUS_OBSTACLE_NONE = 0,     /* the failure has another cause */
     EVBUS_OBSTACLE_PASSING = 1,  /* waiting can help */

@@ -37,6 +37,7 @@ static const struct {
     {EVBUS_ENORESPONDER, "no_responder", "no responder"},
     {EVBUS_EREMOTE, "refused", "refused by the responder"},
     {EVBUS_ESYS, "io", "system call failed"},
+    {EVBUS_EPARTIAL, "partial", "a full receiver has missed the event"},
 };
 
 static void mark_new(void)

@@ -86,6 +86,7 @@ bool evb_loop_is_late(struct evb_loop *loop);
 void evb_loop_arm(struct evb_loop *loop, struct event *timer, int64_t ms);
 bool evb_loop_is_here(const struct evb_loop *loop);    /* is this thread the loop's? */
 bool evb_loop_turns_here(const struct evb_loop *loop); /* and inside a round? */
+bool evb_loop_any_turns_here(void);                    /* the same for the loop of any bus */
 
 /* Any thread: how long the round in progress has lasted, 0 when there is none; the longest so far,
  * that one included. Milliseconds by the rough clock. */

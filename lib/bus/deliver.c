@@ -4,6 +4,7 @@
 #include "base/drop.h"
 #include "base/err.h"
 #include "base/fork.h"
+#include "local/diversion.h"
 #include <string.h>
 
 struct evb_deferred { /* published inside an inline handler: delivered when that has returned */
@@ -11,6 +12,7 @@ struct evb_deferred { /* published inside an inline handler: delivered when that
     struct evbus *bus;  /* ref */
     evbus_event *event; /* ref */
     unsigned how;
+    struct evb_skips *skips; /* ref; or NULL */
 };
 
 void evb_deliver_give_back(evbus_event *event, unsigned how)
@@ -28,10 +30,21 @@ static bool may_have(const struct evbus *bus, const evbus_sub *sub, const evbus_
     return evb_interest_is_live(sub->entry->via, part) && (int64_t)event->position.ms >= since_ms;
 }
 
+/* Whether the subscription did not get this event of its own bus when it was published. */
+static bool awaits_echo(const struct evbus *bus, const evbus_sub *sub, const evbus_event *event)
+{
+    if (sub->by_position || !sub->diversion)
+        return sub->by_position;
+    const struct evb_partition *part =
+        evb_partition_of(bus->partition, event->type.ptr, event->type.length);
+    return evb_diversion_has(sub, part->number, event->seq);
+}
+
 static bool is_for(const struct evbus *bus, const evbus_sub *sub, const evbus_event *event,
                    unsigned how, const struct evb_via *only)
 {
-    return (!only || sub->entry->via == only) && (!(how & EVB_ECHO) || sub->by_position) &&
+    return (!only || sub->entry->via == only) &&
+           (!(how & EVB_ECHO) || awaits_echo(bus, sub, event)) &&
            (!(how & EVB_FROM_HISTORY) || may_have(bus, sub, event));
 }
 
@@ -59,6 +72,21 @@ static EVB_NOINLINE bool deliver_all_special(const struct evbus *bus,
     return kept;
 }
 
+/* Keeps no reference. */
+static EVB_NOINLINE bool deliver_all_except(const struct evb_snapshot *snapshot, evbus_event *event,
+                                            unsigned how, const struct evb_skips *skips,
+                                            struct evb_thread *thread)
+{
+    for (size_t i = 0; i < snapshot->count; i++) {
+        const struct evb_skip *skip = evb_skips_find(skips, snapshot->subs[i]);
+        if (!skip)
+            evb_sub_deliver(snapshot->subs[i], event, how & ~(unsigned)EVB_GIVEN, thread);
+        else if (!skip->is_diverted)
+            evb_sub_miss(skip->sub, event->size);
+    }
+    return false;
+}
+
 /* The snapshot that the thread holds may be the last to keep the bus. */
 static EVB_NOINLINE void leave_closed(struct evbus *bus, struct evb_thread *thread)
 {
@@ -70,7 +98,8 @@ static EVB_NOINLINE void leave_closed(struct evbus *bus, struct evb_thread *thre
 
 /* The reference of EVB_GIVEN goes to the last subscriber, if that one keeps the event. */
 static inline EVB_HOT int walk(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
-                               unsigned how, const struct evb_via *only)
+                               unsigned how, const struct evb_via *only,
+                               const struct evb_skips *skips)
 {
     const struct evb_snapshot *snapshot = evb_registry_snapshot_of(&bus->registry, thread, event);
     if (!snapshot) {
@@ -80,8 +109,10 @@ static inline EVB_HOT int walk(struct evbus *bus, struct evb_thread *thread, evb
     unsigned handled = thread->handled; /* perhaps of another bus, whose handler published here */
     thread->handled = 0;
     bool special = only || how & (EVB_FROM_HISTORY | EVB_POSITIONED | EVB_ECHO);
-    bool kept = special ? deliver_all_special(bus, snapshot, event, how, only, thread)
-                        : evb_sub_deliver_all(snapshot->subs, snapshot->count, event, how, thread);
+    bool kept = skips ? deliver_all_except(snapshot, event, how, skips, thread)
+                : special
+                    ? deliver_all_special(bus, snapshot, event, how, only, thread)
+                    : evb_sub_deliver_all(snapshot->subs, snapshot->count, event, how, thread);
     if (!kept)
         evb_deliver_give_back(event, how);
     evb_sub_flush_count(&bus->metrics, thread);
@@ -100,7 +131,7 @@ bool evb_deliver_may_defer(const struct evb_thread *thread, const evbus_event *e
 }
 
 static EVB_NOINLINE int defer(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
-                              unsigned how)
+                              unsigned how, struct evb_skips *skips)
 {
     struct evb_deferred *later = evb_alloc(sizeof *later);
     if (!later) {
@@ -110,7 +141,8 @@ static EVB_NOINLINE int defer(struct evbus *bus, struct evb_thread *thread, evbu
     if (!(how & EVB_GIVEN))
         evbus_event_ref(event);
     evb_bus_ref(bus);
-    *later = (struct evb_deferred){.bus = bus, .event = event, .how = how | EVB_GIVEN};
+    *later = (struct evb_deferred){
+        .bus = bus, .event = event, .how = how | EVB_GIVEN, .skips = evb_skips_ref(skips)};
     *thread->deferred_end = later;
     thread->deferred_end = &later->next;
     thread->deferred_count++;
@@ -127,7 +159,7 @@ static void walk_later(struct evb_thread *thread, const struct evb_deferred *lat
     if (bus->generation != evb_fork_generation() || /* a handler may have forked */
         (atomic_load(&bus->state) == EVB_BUS_CLOSED && evb_registry_is_empty(&bus->registry)))
         evbus_event_unref(later->event);
-    else if (walk(bus, thread, later->event, later->how, NULL) != 0)
+    else if (walk(bus, thread, later->event, later->how, NULL, later->skips) != 0)
         evb_drop_local(&bus->metrics, EVB_DROP_NO_MEMORY, NULL, 1);
     evb_hazard_release(thread);
 }
@@ -142,6 +174,7 @@ static EVB_NOINLINE void deliver_deferred(struct evb_thread *thread)
         thread->deferred_count--;
         thread->deferred_bytes -= later->event->size;
         walk_later(thread, later);
+        evb_skips_unref(later->skips);
         evb_bus_unref(later->bus);
         evb_free(later);
     }
@@ -149,21 +182,34 @@ static EVB_NOINLINE void deliver_deferred(struct evb_thread *thread)
 
 /* One event at a time on a thread: no subscriber sees an effect before its cause. The reference of
  * EVB_GIVEN is gone afterwards. */
-EVB_HOT int evb_deliver(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
-                        unsigned how, const struct evb_via *only)
+static inline __attribute__((always_inline)) int
+deliver(struct evbus *bus, struct evb_thread *thread, evbus_event *event, unsigned how,
+        const struct evb_via *only, struct evb_skips *skips)
 {
     if (evb_registry_is_empty(&bus->registry)) {
         evb_deliver_give_back(event, how);
         return 0;
     }
     if (thread->delivering)
-        return defer(bus, thread, event, how);
+        return defer(bus, thread, event, how, skips);
     thread->delivering = true;
-    int rc = walk(bus, thread, event, how, only);
+    int rc = walk(bus, thread, event, how, only, skips);
     if (thread->deferred)
         deliver_deferred(thread);
     thread->delivering = false;
     return rc;
+}
+
+EVB_HOT int evb_deliver(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
+                        unsigned how, const struct evb_via *only)
+{
+    return deliver(bus, thread, event, how, only, NULL);
+}
+
+EVB_NOINLINE int evb_deliver_except(struct evbus *bus, struct evb_thread *thread,
+                                    evbus_event *event, unsigned how, struct evb_skips *skips)
+{
+    return deliver(bus, thread, event, how, NULL, skips);
 }
 
 bool evb_deliver_offer(struct evbus *bus, evbus_sub *sub, evbus_event *event, unsigned how)

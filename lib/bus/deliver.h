@@ -16,6 +16,10 @@ bool evb_deliver_may_defer(const struct evb_thread *thread, const evbus_event *e
  * EVBUS_ENOMEM. */
 int evb_deliver(struct evbus *bus, struct evb_thread *thread, evbus_event *event, unsigned how,
                 const struct evb_via *only);
+/* The same for a local event that some subscriptions do not get now. */
+struct evb_skips;
+int evb_deliver_except(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
+                       unsigned how, struct evb_skips *skips);
 void evb_deliver_give_back(evbus_event *event, unsigned how); /* the reference of EVB_GIVEN */
 /* To one, by evb_sub_offer(). On the loop. */
 bool evb_deliver_offer(struct evbus *bus, evbus_sub *sub, evbus_event *event, unsigned how);

@@ -42,7 +42,7 @@ struct evb_partition {
     int64_t gap_from_mono_us;  /* the same by the monotonic clock */
     int64_t unkept_to_us;      /* end of the last outage; INT64_MAX: not over yet */
     int64_t unheard_ms;        /* monotonic: where recovery starts without a position */
-    bool has_tried;            /* its first connection attempt has ended */
+    atomic_bool has_tried;     /* any thread: its first connection attempt has ended */
     bool was_ready;            /* has connected with a history at least once */
     bool heard_unkept;         /* has received unstored events from other buses */
     char gap_reason[160];

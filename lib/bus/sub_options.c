@@ -155,7 +155,7 @@ static void set_defaults(struct evb_sub_options *options, const struct evbus *bu
     options->concurrency = given_or(options->concurrency, 1);
     options->batch = given_or(options->batch, 1);
     if (options->full == EVB_FULL_LAG && !bus->keeps_history) /* nothing could be read later */
-        options->full = bus->backpressure.wait_ms ? EVB_FULL_DROP_NEWEST : EVB_FULL_DROP_OLDEST;
+        options->full = EVB_FULL_DROP_NEWEST;
     set_limits(options, config, queue);
 }
 

@@ -15,8 +15,7 @@ struct subject {
     struct evb_buf name; /* for the log */
     const char *remedy;
     int64_t max_events, max_bytes;
-    int full;         /* EVB_FULL_* */
-    bool rereads_own; /* with full=lag, the bus's own events come from the history too */
+    int full; /* EVB_FULL_* */
 };
 
 static void tell_event(struct evbus *bus, struct subject *subject, const struct evb_slow_news *news)
@@ -54,9 +53,7 @@ static void log_edge(struct evbus *bus, struct evb_slow *slow, const struct subj
             "full=%s %s; %s",
             name, (long long)news->events, (long long)subject->max_events, (long long)news->bytes,
             (long long)subject->max_bytes, policies[subject->full],
-            subject->full != EVB_FULL_LAG ? "drops the overflow"
-            : subject->rereads_own        ? "reads the rest later"
-                                          : "reads the rest later, but drops local events",
+            subject->full != EVB_FULL_LAG ? "drops the overflow" : "reads the rest later",
             subject->remedy);
 }
 
@@ -88,8 +85,7 @@ static void describe_sub(void *owner, struct subject *subject)
         .remedy = "use a faster handler or deliver=workers, or raise size= and bytes=",
         .max_events = lanes ? lanes->max_events : sub->max_events,
         .max_bytes = lanes ? lanes->max_bytes : sub->max_bytes,
-        .full = lanes ? lanes->full : sub->full,
-        .rereads_own = sub->by_position};
+        .full = lanes ? lanes->full : sub->full};
     evb_json_begin(&subject->json, NULL, '{');
     evb_json_text(&subject->json, "pattern", entry->pattern);
     evb_buf_printf(&subject->name, "the subscription to %s", entry->pattern);
@@ -141,10 +137,8 @@ static void describe_queue(void *owner, struct subject *subject)
     evb_json_bool(&subject->json, "queue", true);
     evb_json_begin(&subject->json, "patterns", '[');
     evb_buf_text(&subject->name, "the queue of");
-    subject->rereads_own = listed == live;
     for (int i = 0; i < listed; i++) {
         const struct evb_entry *entry = entry_of(queue->keeper, subs[i]);
-        subject->rereads_own = subject->rereads_own && entry && subs[i]->by_position;
         if (entry) {
             evb_json_text(&subject->json, NULL, entry->pattern);
             evb_buf_printf(&subject->name, " %s", entry->pattern);

@@ -16,7 +16,8 @@ enum evb_cfg {
 enum { EVB_MODE_AUTO, EVB_MODE_HYBRID, EVB_MODE_LOCAL, EVB_MODE_REDIS }; /* bus.mode */
 enum { EVB_ROLE_SERVICE, EVB_ROLE_GUEST, EVB_ROLE_OBSERVER };            /* bus.role */
 enum { EVB_CHECK_REMOTE, EVB_CHECK_ALWAYS, EVB_CHECK_NEVER };            /* event.check */
-enum { EVB_FULL_DROP_OLDEST, EVB_FULL_DROP_NEWEST, EVB_FULL_REJECT, EVB_FULL_OFF }; /* *.full */
+/* *.full */
+enum { EVB_FULL_DROP_OLDEST, EVB_FULL_DROP_NEWEST, EVB_FULL_REJECT, EVB_FULL_OFF, EVB_FULL_KEEP };
 enum { EVB_SENTINEL_TLS_AUTO, EVB_SENTINEL_TLS_YES, EVB_SENTINEL_TLS_NO }; /* sentinel.tls */
 enum { EVB_AWAY_RUN, EVB_AWAY_SKIP, EVB_AWAY_WAIT };                       /* claim.away */
 enum {

@@ -123,7 +123,7 @@ static int add(struct evb_accumulator *acc, const char *key, size_t length,
         batch = open_one(acc, key, length);
         if (!batch)
             return evbus_last_code();
-        batch->flags = key[0];
+        batch->flags = (unsigned char)key[0];
         batch->closes_ms = now_ms + acc->interval_ms;
     }
     join(acc, batch, member);

@@ -124,6 +124,7 @@ int evb_fifo_pop(struct evb_fifo *fifo, struct evb_fifo_item *items, int max)
         if (chunk->first == chunk->end)
             evb_fifo_give(evb_fifo_take(fifo));
     }
+    fifo->popped += n;
     return n;
 }
 

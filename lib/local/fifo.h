@@ -35,6 +35,7 @@ struct evb_fifo {
     int full;                                 /* fixed after init: EVB_FULL_* */
     void (*drop)(struct evb_fifo_item *item); /* fixed after init: gives its references back */
     int64_t peak, dropped;
+    int64_t popped; /* by evb_fifo_pop() */
 };
 
 /* Selects the events to remove from a backlog; see evb_sub_withdraw(). */
@@ -94,6 +95,12 @@ struct evb_fill { /* what waits, and what may */
     int64_t events, bytes, max_events, max_bytes;
 };
 
+struct evb_pace {             /* whether a full backlog or outbox drains (bus/pace.c); any thread */
+    _Atomic int64_t since_ms; /* monotonic: the start of the measurement; 0: it was never full */
+    _Atomic int64_t total;    /* the events that it had freed by then */
+    atomic_bool is_stalled;   /* by the previous measurement */
+};
+
 struct evb_slow_edge {
     int64_t events, bytes; /* that waited */
     int64_t at_ms;
@@ -138,8 +145,8 @@ bool evb_slow_taken(struct evb_slow *slow, struct evb_fill fill);
 
 /* Is there room to go on? Pure. */
 bool evb_fill_is_well(const struct evb_fill *fill);
-/* For publish.wait: sets *marked to whether the backlog is full, and returns it. While no backlog
- * of a bus is marked, publishers need not look at any. Lock held. */
+/* Sets *marked to whether the backlog is full, and returns it. While no backlog of a bus is marked,
+ * publishers need not look at any. Lock held. */
 bool evb_fill_mark(bool *marked, const struct evb_fill *fill, struct evb_metrics *metrics);
 void evb_fill_unmark(bool marked, struct evb_metrics *metrics); /* when the backlog is freed */
 /* `slow` may be NULL here. */

@@ -178,6 +178,14 @@ bool evb_queue_is_full(evbus_queue *queue)
     return full;
 }
 
+int64_t evb_queue_taken(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    int64_t taken = queue->fifo.popped;
+    pthread_mutex_unlock(&queue->lock);
+    return taken;
+}
+
 /* Into the queue, unless it is evicted right now; its limit (NULL: none) counts it. True: that was
  * the last one. Lock held. */
 static bool put(evbus_queue *queue, struct evb_fifo_item item, struct evb_limit *limit,
@@ -187,7 +195,8 @@ static bool put(evbus_queue *queue, struct evb_fifo_item item, struct evb_limit 
         limit->put++;
     if (evb_sub_admits(item.sub, how)) {
         *dropped = evb_fifo_append(&queue->fifo, item);
-        mark_full(queue);
+        if (!evb_fifo_fits(&queue->fifo, 1))
+            mark_full(queue);
     } else {
         *dropped = evb_fifo_push(&queue->fifo, item);
     }
@@ -366,8 +375,19 @@ static int64_t queue_withdraw(evbus_queue *queue, const struct evb_withdrawal *w
     return count;
 }
 
-const struct evb_sub_queue evb_queue_door = {
-    queue_push, queue_room, queue_lag, queue_catch_up, queue_bytes, queue_ready, queue_withdraw};
+static void queue_miss(evbus_queue *queue)
+{
+    pthread_mutex_lock(&queue->lock);
+    queue->fifo.dropped++;
+    bool edge = became_slow(queue, 1, 0);
+    pthread_mutex_unlock(&queue->lock);
+    if (edge)
+        evb_queue_tell_edge(queue);
+}
+
+const struct evb_sub_queue evb_queue_door = {queue_push,     queue_room,  queue_lag,
+                                             queue_catch_up, queue_bytes, queue_ready,
+                                             queue_withdraw, queue_miss};
 
 void evb_queue_answer(evbus_queue *queue, struct evb_answered *answer)
 {

@@ -76,6 +76,7 @@ struct evbus_queue {
     int64_t discarded; /* events of ended subscriptions that a pull has dropped and not reported */
     struct evb_slow *slow;       /* owned, under lock; NULL: it has never dropped */
     bool is_full;                /* see evb_fill_mark() */
+    struct evb_pace pace;        /* needs no lock */
     bool starved;                /* a subscription waits for room */
     void (*roomy)(void *keeper); /* fixed after init: there is some; no lock is held */
 
@@ -102,7 +103,8 @@ evbus_queue *evb_queue_new(int64_t max_events, int64_t max_bytes, int full);
 /* Before it gets a subscription whose events would be dropped. Any thread. */
 void evb_queue_allow_bursts(evbus_queue *queue);
 struct evb_limits evb_queue_limits(evbus_queue *queue); /* the current ones */
-bool evb_queue_is_full(evbus_queue *queue); /* as evb_sub_mark_full(), without the lock */
+bool evb_queue_is_full(evbus_queue *queue);  /* as evb_sub_mark_full(), without the lock */
+int64_t evb_queue_taken(evbus_queue *queue); /* events that consumers have taken so far */
 void evb_queue_ref(evbus_queue *queue);
 void evb_queue_drop(evbus_queue *queue); /* closes its descriptors; in a forked child that is all */
 void evb_queue_unref(evbus_queue *queue);

@@ -35,7 +35,7 @@ enum {
     EVB_ALLOWED = 1024,    /* hold() has let it go on */
     EVB_FROM_GROUP = 2048, /* given to this subscription alone */
     EVB_WHEN_IDLE = 4096,  /* only where nothing runs or waits; and nothing runs beside it */
-    EVB_ADMITTED = 8192    /* publish.wait has found room for it: see evb_sub_admits() */
+    EVB_ADMITTED = 8192    /* its publisher has found room for it: see evb_sub_admits() */
 };
 enum { EVB_REDIS_CUT_OFF = 1 << 30 }; /* in a scope: see evb_sub_cut_off_redis() */
 /* What the fn of those with `guarded` answers, but for 0. */
@@ -55,6 +55,7 @@ enum evb_source {                 /* who brings what the bus's own reading of th
 };
 
 struct evb_call;
+struct evb_diversion;
 struct evb_entry;
 struct evb_explicit;
 struct evb_retrier;
@@ -70,6 +71,7 @@ struct evb_sub_queue {                                                        /*
     void (*ready)(evbus_queue *queue,
                   evbus_sub *sub); /* with ack=explicit or parked events: it can start one */
     int64_t (*withdraw)(evbus_queue *queue, const struct evb_withdrawal *which);
+    void (*miss)(evbus_queue *queue); /* counts an event that it had no room for */
 };
 
 struct evb_retry_hooks { /* retrier.c's side */
@@ -224,6 +226,12 @@ struct evbus_sub {
     struct evb_sub_waiter *waiters;  /* borrowed: of evb_sub_wait() */
 
     struct evb_overload *_Atomic overload; /* ref; or NULL */
+
+    struct evb_pace pace;            /* of its own backlog */
+    atomic_int diverted;             /* events that it is to get from Redis (diversion.h) */
+    atomic_int diverted_level;       /* the peak of their sum with the backlog (bus/pace.c) */
+    struct evb_diversion *diversion; /* loop only, owned; NULL: none was ever sent */
+    void (*free_diversion)(evbus_sub *sub);
 };
 
 struct evb_load { /* what a subscription has to do at one moment */
@@ -370,6 +378,8 @@ static inline bool evb_sub_admits(const evbus_sub *sub, unsigned how)
 }
 /* Call it after such an event. True: the backlog is full, and roomy() will follow. Lock held. */
 bool evb_sub_mark_full(evbus_sub *sub);
+/* Counts and reports an event of `size` bytes that its publisher has not delivered for lack of room. */
+void evb_sub_miss(evbus_sub *sub, int64_t size);
 /* For hold(), without the lock: so many of what it keeps, or was to keep, were dropped (0: there
  * was no room, and they come again), when an event of `size` bytes arrived (0: none did); it keeps
  * less than before. */

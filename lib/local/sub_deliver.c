@@ -278,6 +278,7 @@ static bool well_again(evbus_sub *sub)
 {
     struct evb_fill fill = evb_sub_fill(sub);
     sub->starved = !evb_fill_is_well(&fill);
+    evb_fill_mark(&sub->is_full, &fill, sub->metrics);
     return !sub->starved;
 }
 
@@ -347,12 +348,14 @@ static int backlog_push(evbus_sub *sub, evbus_event *event)
     return 1;
 }
 
-static EVB_NOINLINE int backlog_append(evbus_sub *sub, evbus_event *event)
+static int backlog_append(evbus_sub *sub, evbus_event *event)
 {
-    if (!evb_sub_backlog(sub))
+    if (!sub->backlog && !evb_sub_backlog(sub))
         return backlog_push(sub, event);
-    int dropped = evb_fifo_append(&sub->backlog->fifo, (struct evb_fifo_item){.event = event});
-    evb_sub_mark_full(sub);
+    struct evb_fifo *fifo = &sub->backlog->fifo;
+    int dropped = evb_fifo_append(fifo, (struct evb_fifo_item){.event = event});
+    if (!evb_fifo_fits(fifo, 1) || sub->hold)
+        evb_sub_mark_full(sub);
     return dropped;
 }
 
@@ -788,6 +791,16 @@ void evb_sub_held_dropped(evbus_sub *sub, int n, int64_t size, unsigned how)
         count_dropped(sub, n, size);
     if (edge)
         tell_edge(sub);
+}
+
+void evb_sub_miss(evbus_sub *sub, int64_t size)
+{
+    if (sub->deliver != EVB_DELIVER_QUEUE) {
+        evb_sub_held_dropped(sub, 1, size, 0);
+        return;
+    }
+    count_dropped(sub, 1, size);
+    sub->door->miss(sub->queue);
 }
 
 void evb_sub_held_less(evbus_sub *sub)

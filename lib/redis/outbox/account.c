@@ -6,6 +6,7 @@
 #include "base/minmax.h"
 #include "base/plural.h"
 #include "config/config.h"
+#include "local/fifo.h"
 #include "local/flow.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -97,12 +98,28 @@ bool evb_account_has_room(const struct evb_account *account, size_t size,
            kept_bytes(account) + (int64_t)size <= byte_limit(account);
 }
 
+/* The limits with a `part` of the headroom for reports. An overdraft takes none of that. */
+static struct evb_limits report_limits(const struct evb_account *account, int part)
+{
+    int64_t events = evb_min(atomic_load(&account->owed.events), account->overdraft_events);
+    int64_t bytes = evb_min(atomic_load(&account->owed.bytes), account->overdraft_bytes);
+    return (struct evb_limits){evb_max(events, event_limit(account)) +
+                                   headroom(account->max_events, REPORTS_AT_MIN) / part,
+                               evb_max(bytes, byte_limit(account)) +
+                                   headroom(account->max_bytes, REPORT_BYTES_AT_MIN) / part};
+}
+
 bool evb_account_has_report_room(const struct evb_account *account, size_t size)
 {
-    int64_t events = event_limit(account) + headroom(account->max_events, REPORTS_AT_MIN) / 2;
-    int64_t bytes = byte_limit(account) + headroom(account->max_bytes, REPORT_BYTES_AT_MIN) / 2;
-    return evb_account_events(account) < events &&
-           evb_account_bytes(account) + (int64_t)size <= bytes;
+    struct evb_limits limits = report_limits(account, 2);
+    return evb_account_events(account) < limits.events &&
+           evb_account_bytes(account) + (int64_t)size <= limits.bytes;
+}
+
+bool evb_account_may_overdraw(const struct evb_account *account, size_t size)
+{
+    return kept_events(account) < account->overdraft_events &&
+           kept_bytes(account) + (int64_t)size <= account->overdraft_bytes;
 }
 
 bool evb_account_admit(struct evb_account *account, size_t size)
@@ -135,10 +152,8 @@ bool evb_account_admit_follow_up(struct evb_account *account, size_t size,
 
 static bool count_report(struct evb_account *account, struct evb_room *room, size_t size)
 {
-    int64_t more_events = headroom(account->max_events, REPORTS_AT_MIN);
-    int64_t more_bytes = headroom(account->max_bytes, REPORT_BYTES_AT_MIN);
-    return count(account, room, size, event_limit(account) + more_events,
-                 byte_limit(account) + more_bytes);
+    struct evb_limits limits = report_limits(account, 1);
+    return count(account, room, size, limits.events, limits.bytes);
 }
 
 bool evb_account_admit_report(struct evb_account *account, size_t size)
@@ -171,11 +186,13 @@ void evb_account_keep_backlog(struct evb_account *account)
 void evb_account_release_reports(struct evb_account *account, int64_t count, size_t size)
 {
     uncount(&account->reports, count, size);
+    atomic_fetch_add(&account->freed, count);
 }
 
 void evb_account_release(struct evb_account *account, int64_t count, size_t size)
 {
     uncount(&account->owed, count, size);
+    atomic_fetch_add(&account->freed, count);
 }
 
 /* ---- sums ---- */
@@ -291,7 +308,7 @@ static int take_dropped(struct evb_losses *lost, char text[EVB_LOST_TEXT])
         int code;
     } rows[] = {
         {&lost->no_room, "found no room in the outbox",
-         " (raise outbox.events or outbox.bytes, or set outbox.full=reject)", EVBUS_EFULL},
+         " (raise outbox.events or outbox.bytes, or set outbox.full=keep)", EVBUS_EFULL},
         {&lost->too_old, "waited for Redis longer than outbox.age", "", EVBUS_EFULL},
         {&lost->refused, "refused: ",
          take_message(&lost->why_refused, atomic_load(&lost->refused), refused,

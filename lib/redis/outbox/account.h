@@ -39,8 +39,9 @@ struct evb_losses {
 struct evb_account {
     /* fixed after init */
     int64_t max_events, max_bytes;
-    int full;                             /* EVB_FULL_* */
-    void (*water)(bool high, void *user); /* loop only: usage rose to 80 %, or fell to 50 % */
+    int64_t overdraft_events, overdraft_bytes; /* the limits for calls that cannot wait; or 0 */
+    int full;                                  /* EVB_FULL_* */
+    void (*water)(bool high, void *user);      /* loop only: usage rose to 80 %, or fell to 50 % */
     void *user;
 
     /* reserved by events that have no outcome yet */
@@ -49,6 +50,7 @@ struct evb_account {
     struct evb_room dropped;  /* reports of events that found no room */
     _Atomic int64_t reserved; /* the share of `owed` that follow-ups have reserved (local/flow.h) */
     _Atomic int64_t follow_ups; /* events in `owed` that follow an input */
+    _Atomic int64_t freed;      /* events and reports that have released their room */
     struct evb_losses lost;
     struct evb_room backlog; /* replaces a limit that is lower: see evb_account_keep_backlog() */
 
@@ -72,6 +74,8 @@ int64_t evb_account_bytes(const struct evb_account *account);
 bool evb_account_has_room(const struct evb_account *account, size_t size,
                           const struct evb_flow *flow);
 bool evb_account_has_report_room(const struct evb_account *account, size_t size);
+/* Whether an event of `size` bytes would fit into the limits for calls that cannot wait. */
+bool evb_account_may_overdraw(const struct evb_account *account, size_t size);
 /* Reserves room for an event. False: there is none. */
 bool evb_account_admit(struct evb_account *account, size_t size);
 /* The part of the outbox that an event of `size` bytes takes, by count or by size. */
