@@ -10,7 +10,8 @@ enum { REPORT_EVERY_MS = 1000, CLOSE_STALLED_MS = 2000, NO_MEMORY_MS = 100 };
 
 #define RETURNS_WITH_ROOM "will be redelivered when there is room, because the handler failed "
 #define FAILED_ALONE      "failed, because one call published more than "
-#define OR_WAIT           ", or let the call wait: set a long publish.wait, and use deliver=workers"
+#define OR_WAIT                                                                                    \
+    ", or let the call wait: use deliver=workers, and unset outbox.full and publish.wait"
 
 static const char *const texts[EVB_FLOW_LOSSES] = {
     [EVB_FLOW_UNCONFIRMED] = "will be redelivered, because Redis has not confirmed the events "
