@@ -1,4 +1,4 @@
-/* it_gateway_waiting.c - with publish.wait, requests wait for room while the gateway serves others. */
+/* it_gateway_waiting.c - requests wait for room while the gateway serves others. */
 #include "fixtures/gateway.h"
 #include <sys/socket.h>
 
@@ -133,6 +133,35 @@ START_TEST(second_signal_ends_the_wait)
 }
 END_TEST
 
+START_TEST(burst_arrives_whole_by_default)
+{
+    struct web *burst[20];
+    start("--set=outbox.events=1", NULL);
+    server_stop(server);
+    answers(response_take(send_number(0)), "201", "");
+    for (size_t i = 0; i < 20; i++)
+        burst[i] = send_number(0);
+    server_continue(server);
+    for (size_t i = 0; i < 20; i++)
+        answers(response_take(burst[i]), "201", "");
+    ends_well();
+    ck_assert_int_eq(server_command(server, "XLEN evbus:history:{0}"), 21);
+}
+END_TEST
+
+START_TEST(stalled_outbox_is_reported_by_default)
+{
+    start("--set=outbox.events=1", NULL);
+    server_stop(server);
+    answers(response_take(send_number(0)), "201", "");
+    answers(response_take(send_number(1)), "429", "outbox");
+    answers(ask(NULL, "/api/events/publish?confirm=yes", "{\"type\":\"n\"}"), "429", "outbox");
+    server_continue(server);
+    ends_well();
+    expect_stored_in_order(1);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     if (skip_without_gateway())
@@ -145,6 +174,8 @@ int main(int argc, char **argv)
     add(suite, "shutdown_publishes_what_finds_room", shutdown_publishes_what_finds_room);
     suite_realtime(
         add(suite, "shutdown_refuses_what_finds_no_room", shutdown_refuses_what_finds_no_room));
+    add(suite, "burst_arrives_whole_by_default", burst_arrives_whole_by_default);
+    add(suite, "stalled_outbox_is_reported_by_default", stalled_outbox_is_reported_by_default);
     add(suite, "second_signal_ends_the_wait", second_signal_ends_the_wait);
     return suite_run(suite, argc, argv);
 }

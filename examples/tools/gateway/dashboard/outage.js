@@ -30,6 +30,7 @@ function firstLimit({ events, limit, bytes, bytes_limit: bytesLimit }, { age, wa
 }
 
 const whenFull = {
+    keep: 'new events reach only local subscribers, and their publishers get an error',
     'drop-oldest': 'for each new event, the oldest one is lost',
     'drop-newest': 'each new event is lost',
     reject: 'new events are rejected with an error',

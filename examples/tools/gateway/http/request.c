@@ -44,10 +44,10 @@ void request_refuse(struct request *request, int status, const char *format, ...
 
 static const struct {
     int error, status;
-} statuses[] = {{EVBUS_EINVAL, 400},   {EVBUS_EPARSE, 400},  {EVBUS_ETOOBIG, 413},
-                {EVBUS_EFULL, 429},    {EVBUS_ENOTSUP, 501}, {EVBUS_EDENIED, 502},
-                {EVBUS_EREMOTE, 502},  {EVBUS_EAWAY, 503},   {EVBUS_ECLOSED, 503},
-                {EVBUS_ETIMEDOUT, 504}};
+} statuses[] = {{EVBUS_EINVAL, 400},    {EVBUS_EPARSE, 400},  {EVBUS_ETOOBIG, 413},
+                {EVBUS_EFULL, 429},     {EVBUS_ENOTSUP, 501}, {EVBUS_EDENIED, 502},
+                {EVBUS_EREMOTE, 502},   {EVBUS_EAWAY, 503},   {EVBUS_ECLOSED, 503},
+                {EVBUS_ETIMEDOUT, 504}, {EVBUS_EPARTIAL, 429}};
 
 void request_refuse_error(struct request *request, int error, const char *message)
 {

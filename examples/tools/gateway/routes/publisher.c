@@ -1,8 +1,9 @@
 /*
- * publisher.c - repeats a publish call with EVBUS_NO_WAIT until it finds room or its time is up.
+ * publisher.c - repeats a publish call with EVBUS_TRY for as long as the bus asks for that.
  *
- * The bus does not count those refusals as publish_errors. The last attempt is therefore an
- * ordinary call, and the bus has the shortest publish.wait, so that this call returns promptly.
+ * With publish.wait, the gateway ends the wait instead. The bus does not count the refusals as
+ * publish_errors. The last attempt is therefore an ordinary call, and the bus has the shortest
+ * publish.wait, so that this call returns promptly.
  *
  * A request with confirm=yes then goes on waiting, for the delivery report.
  */
@@ -36,7 +37,7 @@ struct queue {
 
 static struct {
     struct gateway *gateway;
-    int wait_ms; /* publish.wait */
+    int wait_ms; /* publish.wait; 0: the bus ends each wait */
     struct queue queues[QUEUES];
     struct list unconfirmed; /* unanswered requests with confirm=yes, oldest first */
     int count;
@@ -68,8 +69,9 @@ static int publish(evbus_event *event, int target, int flags, struct job *report
     evbus *bus = publisher.gateway->bus;
     if (!target && bus_is_connected(bus))
         target = EVBUS_REDIS_ONLY;
-    int rc = report ? evbus_publish_report(bus, event, target | flags, on_report, report)
-                    : evbus_publish_event(bus, event, target | flags);
+    flags |= target;
+    int rc = report ? evbus_publish_report(bus, event, flags, on_report, report)
+                    : evbus_publish_event(bus, event, flags);
     publisher.gateway->figures.published += rc >= 0;
     return rc;
 }
@@ -77,13 +79,14 @@ static int publish(evbus_event *event, int target, int flags, struct job *report
 /* False: the event should wait. That also helps if this thread consumes the full backlog. */
 static bool attempt(evbus_event *event, int target, struct job *report, bool is_last, int *rc)
 {
-    *rc = publish(event, target, is_last ? 0 : EVBUS_NO_WAIT, report);
+    *rc = publish(event, target, is_last ? 0 : EVBUS_TRY, report);
     if (is_last || *rc != EVBUS_EFULL)
         return true;
     int obstacle = evbus_last_obstacle(NULL);
     if (obstacle == EVBUS_OBSTACLE_PASSING || obstacle == EVBUS_OBSTACLE_OWN)
         return false;
-    *rc = publish(event, target, 0, report);
+    if (publisher.wait_ms > 0)
+        *rc = publish(event, target, 0, report);
     return true;
 }
 
@@ -181,7 +184,7 @@ static bool must_stop(const struct gateway *gateway)
 static bool serve_first(struct queue *queue)
 {
     struct waiter *waiter = queue->first;
-    bool is_last = now_ms() >= waiter->since_ms + publisher.wait_ms;
+    bool is_last = publisher.wait_ms > 0 && now_ms() >= waiter->since_ms + publisher.wait_ms;
     int rc;
     if (must_stop(publisher.gateway))
         rc = evbus_set_error(EVBUS_ECLOSED, "the gateway is being stopped: try again");
@@ -314,8 +317,7 @@ static void submit_confirmed(struct queue *queue, struct waiter *waiter)
         timer_set(publisher.expiry, EXPIRY_CHECK_MS);
     list_append(&publisher.unconfirmed, &waiter->unconfirmed);
     waiter->link.done = on_reported;
-    if (!queue->first &&
-        attempt(waiter->event, waiter->target, &waiter->link, publisher.wait_ms == 0, &rc))
+    if (!queue->first && attempt(waiter->event, waiter->target, &waiter->link, false, &rc))
         conclude(waiter, rc);
     else
         enqueue(queue, waiter);
@@ -364,7 +366,7 @@ void publisher_submit(struct request *request, evbus_event *event, int target, b
     struct queue *queue =
         &publisher.queues[target == EVBUS_LOCAL_ONLY ? QUEUE_LOCAL : QUEUE_REMOTE];
     int rc;
-    if (!confirm && !queue->first && attempt(event, target, NULL, publisher.wait_ms == 0, &rc)) {
+    if (!confirm && !queue->first && attempt(event, target, NULL, false, &rc)) {
         respond(request, event, target, rc);
         return;
     }

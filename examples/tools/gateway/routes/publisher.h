@@ -1,6 +1,6 @@
 /*
- * publisher.h - publishes the events of requests, and answers them. With publish.wait, those that
- * find no room wait here, oldest first, while the loop serves other clients. Loop only.
+ * publisher.h - publishes the events of requests, and answers them. Those that find no room wait
+ * here, oldest first, while the loop serves other clients. Loop only.
  */
 #ifndef GATEWAY_PUBLISHER_H
 #define GATEWAY_PUBLISHER_H
