@@ -45,6 +45,12 @@ function toAppEvent({
   };
 }
 
+/** The old manager never fails for lack of room. */
+function logIfPartial(error: any): void {
+  if (error.code !== 'EVBUS_EPARTIAL') throw error;
+  console.error(`evbus: ${error.message}`);
+}
+
 /** Newest first, and each event once. */
 function merge(events: AppEvent[]): AppEvent[] {
   const timeOf = (event: AppEvent) => new Date(event.timestamp ?? 0).getTime();
@@ -68,6 +74,7 @@ export class EventBusManager {
       'wire.format': 'rishi',
       'bus.mode': mode,
       'history.local.events': 1000,
+      'publish.wait': 0, // the old manager never waits for room
     };
     const bus = (this.bus = new Bus(settings, { env: true }));
     let hasStarted = false;
@@ -154,10 +161,15 @@ export class EventBusManager {
       correlation: correlationId,
       attributes,
     };
-    if (scope.localOnly) return this.bus.publish(type, metadata, options);
+    if (scope.localOnly)
+      return this.bus
+        .publishWaiting(type, metadata, options)
+        .catch(logIfPartial);
     await this.#unlessOutage((signal) =>
       Promise.race([
-        this.bus.publishConfirmed(type, metadata, { ...options, signal }),
+        this.bus
+          .publishConfirmed(type, metadata, { ...options, signal })
+          .catch(logIfPartial),
         this.#watchRefusals(signal),
       ]),
     );

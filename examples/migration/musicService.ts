@@ -35,8 +35,13 @@ bus.on('config.provider.invalidated', reloadProvider, {
   claim: 'music-service',
 });
 
-const recordEvent = (data: object) =>
-  bus.publish('analytics.events', data, { batch: true });
+function recordEvent(data: object): void {
+  try {
+    bus.publish('analytics.events', data, { batch: true });
+  } catch (error) {
+    logger.warn(String(error)); // analytics must not fail a request
+  }
+}
 
 const server = createServer(({ url }, response) => {
   if (bus.mode === 'closed') return response.writeHead(503).end();

@@ -3,6 +3,7 @@
     REDIS_URL=redis://127.0.0.1 python3 task_updates.py api|worker
 """
 import json
+import logging
 import sys
 
 import evbus
@@ -18,7 +19,10 @@ bus = evbus.Bus(wire_format="zazzle")  # reads REDIS_HOST and the others
 
 def publish_task_update(task_id: object, update: object) -> None:
     attrs = {"type": "task_update", "task_id": task_id}
-    bus.publish(evbus.Event("task_updates", update, attrs=attrs))
+    try:
+        bus.publish(evbus.Event("task_updates", update, attrs=attrs))
+    except evbus.Error as error:  # a lost update must not fail the task
+        logging.error("task %s: %s", task_id, error)
 
 
 async def on_task_update(event: evbus.Event) -> None:

@@ -321,6 +321,29 @@ class Programs(unittest.TestCase):
         for line in ("waits: false", "handled: 3", "EVBUS_ETOOBIG", r"outage: \[ 3, 2, 1 \]"):
             script.expect(line)
 
+    def test_manager_logs_a_lack_of_room(self) -> None:
+        code = """
+            await manager.subscribe('booked', () => new Promise(() => {}));
+            for (let id = 0; id < 20; id++) await book(id);
+            for (let id = 0; id < 20; id++) await manager.publish({ type: 'booked' }, { localOnly: true });
+            console.log('all resolved');"""
+        limits = {"EVBUS_OUTBOX_EVENTS": "2", "EVBUS_QUEUE_SIZE": "2"}
+        script = self.script(code, ENABLE_REDIS_EVENTS="true", REDIS_URL=f"{self.url}.gone", **limits)
+        script.expect("evbus: .*outbox")
+        script.expect("all resolved")
+
+    def test_task_updates_log_a_lack_of_room(self) -> None:
+        code = f"""if True:
+            import runpy, evbus
+            evbus.Bus.run = lambda bus: None
+            publish = runpy.run_path({str(SOURCES / "task_updates.py")!r})["publish_task_update"]
+            for task_id in range(3):
+                publish(task_id, None)
+            print("all returned", flush=True)"""
+        worker = self.start(sys.executable, "-c", code, REDIS_URL=f"{self.url}.gone", EVBUS_OUTBOX_EVENTS="2")
+        worker.expect("task 2: .*EPARTIAL")
+        worker.expect("all returned")
+
     def test_manager_rejects_a_publish_while_redis_is_full(self) -> None:
         old = self.old_subscriber("booked")
         self.redis("config", "set", "maxmemory", "1")
