@@ -44,7 +44,7 @@ static int on_news(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
-/* Publishing never waits. While there is no master, the bus keeps the events. */
+/* While there is no master, publishing does not wait: the bus keeps the events. */
 static int publish_ticks(evbus *bus, long count, long *published)
 {
     const struct timespec pause = {.tv_nsec = 100000000};

@@ -1,8 +1,7 @@
 /*
  * queue_poll.c - a program with a poll(2) loop of its own. Lines "TYPE JSON" from stdin are
  * published; what the bus has is printed, in this thread. Settings come from the environment: with
- * EVBUS_REDIS_URL set, two of these talk to each other. Publishing never blocks the loop, so bulk
- * input can overflow the outbox; set EVBUS_PUBLISH_WAIT=30s for that.
+ * EVBUS_REDIS_URL set, two of these talk to each other.
  */
 #include <evbus.h>
 #include <errno.h>

@@ -114,8 +114,7 @@ int main(int argc, char **argv)
     sigemptyset(&ends);
     sigaddset(&ends, SIGTERM);
     sigaddset(&ends, SIGINT);
-    /* Without publish.wait, a fast publisher overflows its outbox, which drops jobs. */
-    evbus *bus = evbus_open_env(NULL, is_worker ? SETTINGS : SETTINGS " publish.wait=30s");
+    evbus *bus = evbus_open_env(NULL, SETTINGS);
     int rc = bus ? 0 : -1;
     if (rc == 0 && is_worker) {
         sigprocmask(SIG_BLOCK, &ends, NULL); /* work() waits for them */
