@@ -53,7 +53,9 @@ std::string joined(const words &line, std::size_t first)
 
 std::string code_name(int code)
 {
-    static const std::map<int, std::string> names = {{EVBUS_ETOOBIG, "ETOOBIG"},
+    static const std::map<int, std::string> names = {{EVBUS_EAWAY, "EAWAY"},
+                                                     {EVBUS_EPARTIAL, "EPARTIAL"},
+                                                     {EVBUS_ETOOBIG, "ETOOBIG"},
                                                      {EVBUS_EREMOTE, "EREMOTE"},
                                                      {EVBUS_ENORESPONDER, "ENORESPONDER"}};
     return names.count(code) ? names.at(code) : std::to_string(code);

@@ -38,6 +38,7 @@ const (
 	ErrNoResponder  Code = C.EVBUS_ENORESPONDER // nobody takes the request
 	ErrRemote       Code = C.EVBUS_EREMOTE      // refused by a responder, or by Redis
 	ErrSystem       Code = C.EVBUS_ESYS
+	ErrPartial      Code = C.EVBUS_EPARTIAL // a full receiver has missed the event, and the others have it
 )
 
 func (c Code) Error() string { return C.GoString(C.evbus_strerror(C.int(c))) }

@@ -22,7 +22,8 @@ const (
 	FollowUp  Flags = C.EVBUS_FOLLOW_UP  // no backlog limit refuses it, as if a Group's job published it
 )
 
-// Publish publishes an event. It waits only with the setting publish.wait, for room.
+// Publish publishes an event. It waits only while a full outbox or backlog drains. If one has stalled, the
+// other receivers get the event, and the error is ErrPartial.
 // Data is encoded as JSON, except for nil (no data), []byte
 // (binary data) and json.RawMessage (JSON already). While Redis is unreachable, the event is buffered and
 // sent later: see Flush. JSON omits unexported fields, so convert an error or a bytes.Buffer to a string.
@@ -48,28 +49,39 @@ func (b *Bus) PublishContext(ctx context.Context, event *Event, flags Flags) err
 		if followsJob {
 			flags |= FollowUp
 		}
-		return b.whenRoom(ctx, func() error {
-			_, err := b.do(func(bus *C.evbus) C.int {
-				return C.evbus_publish_event(bus, raw, C.int(flags)|C.EVBUS_NO_WAIT)
+		return b.whenRoom(ctx, func() (retry bool, err error) {
+			_, err = b.do(func(bus *C.evbus) C.int {
+				result := C.evbus_publish_event(bus, raw, C.int(flags)|C.EVBUS_TRY)
+				retry = awaitsRoom(result)
+				return result
 			})
-			return err
+			return retry, err
 		})
 	})
 }
 
-// whenRoom repeats attempt for up to publish.wait while the bus has no room. The library cannot do the waiting: it
-// recognizes a deadlock by the calling thread, which goroutines share.
-func (b *Bus) whenRoom(ctx context.Context, attempt func() error) error {
-	err := attempt()
-	if err == nil || b.publishWait == 0 {
+// awaitsRoom reports whether waiting can help the publish call that has just returned on this thread.
+func awaitsRoom(result C.int) bool {
+	if result != C.EVBUS_EFULL {
+		return false
+	}
+	obstacle := C.evbus_last_obstacle(nil)
+	return obstacle == C.EVBUS_OBSTACLE_PASSING || obstacle == C.EVBUS_OBSTACLE_OWN
+}
+
+// whenRoom repeats attempt for as long as it asks for that, or for up to publish.wait if that is set. The library
+// cannot do the waiting: it recognizes a deadlock by the calling thread, which goroutines share.
+func (b *Bus) whenRoom(ctx context.Context, attempt func() (retry bool, err error)) error {
+	retry, err := attempt()
+	if !retry {
 		return err
 	}
-	for deadline := time.Now().Add(b.publishWait); errors.Is(err, ErrFull) && time.Now().Before(deadline); {
+	for start := time.Now(); retry && (b.publishWait == 0 || time.Since(start) < b.publishWait); {
 		select {
 		case <-ctx.Done():
 			return ended(ctx, "there was no room before the context's deadline")
 		case <-time.After(2 * time.Millisecond):
-			err = attempt()
+			retry, err = attempt()
 		}
 	}
 	return err
@@ -136,28 +148,22 @@ type Report struct {
 	Duplicate bool    // the setting publish.dedup has dropped it; the outcome is OutcomeAcked
 }
 
-// PublishReport publishes an event and waits for its delivery report. If ctx ends during the wait, the
-// event is still sent. Without a deadline, the wait ends as that of Flush, with OutcomeUnknown.
+// PublishReport publishes an event and waits for its delivery report. If ctx ends after the event has
+// found room, it is still sent. Without a deadline, the wait ends as that of Flush, with OutcomeUnknown.
 func (b *Bus) PublishReport(ctx context.Context, event *Event, flags Flags) (Report, error) {
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		flags |= C.EVBUS_REPORT_TIMEOUT
 	}
 	var got answer
 	err := b.send(ctx, event, func(raw *C.evbus_event, _ bool) error {
-		var lost error // of an event that was accepted, and must not be published again
-		refused := b.whenRoom(ctx, func() (err error) {
+		return b.whenRoom(ctx, func() (retry bool, err error) {
 			got, err = b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
-				return C.evbus_queue_publish(queue, raw, C.int(flags)|C.EVBUS_NO_WAIT, tag)
+				result := C.evbus_queue_publish(queue, raw, C.int(flags)|C.EVBUS_TRY, tag)
+				retry = awaitsRoom(result)
+				return result
 			})
-			if len(got.events) > 0 {
-				lost, err = err, nil
-			}
-			return err
+			return retry, err
 		})
-		if refused != nil {
-			return refused
-		}
-		return lost
 	})
 	if len(got.events) == 0 {
 		return Report{Receivers: -1}, err

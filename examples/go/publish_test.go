@@ -33,8 +33,15 @@ func TestNewEventEncodesItsData(t *testing.T) {
 }
 
 func TestPublishWaitsForRoom(t *testing.T) {
+	expectWholeBurst(t, open(t, map[string]string{"publish.wait": "10m", "queue.size": "20"}))
+}
+
+func TestPublishWaitsForRoomByDefault(t *testing.T) {
+	expectWholeBurst(t, open(t, map[string]string{"queue.size": "20"}))
+}
+
+func expectWholeBurst(t *testing.T, bus *evbus.Bus) {
 	const count = 500
-	bus := open(t, map[string]string{"publish.wait": "10m", "queue.size": "20"})
 	seen := make(chan int, count)
 	must(t, bus.Handle(context.Background(), "row", func(_ context.Context, event *evbus.Event) error {
 		var number int

@@ -104,6 +104,7 @@ local codes = {
     [-1] = "ENOMEM", [-2] = "EINVAL", [-3] = "ETIMEDOUT", [-4] = "EAWAY", [-5] = "EFULL", [-6] = "ETOOBIG",
     [-7] = "ECLOSED", [-8] = "ENOENT", [-9] = "EPARSE", [-10] = "ETLS", [-11] = "EAUTH", [-12] = "EDENIED",
     [-13] = "ENOTSUP", [-14] = "EDEADLK", [-15] = "EFORK", [-16] = "ENORESPONDER", [-17] = "EREMOTE", [-18] = "ESYS",
+    [-19] = "EPARTIAL",
 }
 local ETIMEDOUT, EFULL = -3, -5
 local flags = { local_only = 1, redis_only = 2, no_history = 4, batch = 8 }
@@ -884,6 +885,8 @@ end
 --- Publishes an event. The data is encoded as JSON, unless options have json=true (a string that is JSON already) or
 -- bytes=true. Other options: id, source, version, correlation, cause (an event), attrs (a table), ttl, delay, and the
 -- flags. Options take precedence over the correlation id and trace attributes of the cause.
+-- It waits while a full outbox or backlog drains, except in a coroutine with evbus.poll. The error EPARTIAL names a
+-- full receiver that has missed the event.
 function Bus:publish(event_type, data, options)
     local caller = this_coroutine()
     local input = handled_inputs[caller] or taken_inputs[caller]
@@ -893,7 +896,8 @@ function Bus:publish(event_type, data, options)
     end
     sum = bit.bor(sum, in_job[caller] and FOLLOW_UP or 0)
     local waits_long = self.publish_wait_ms > SLICE_MS
-    local result = lib.evbus_publish_event(self.raw, event, sum + (waits_long and NO_WAIT or 0))
+    local is_on_loop = evbus.poll and caller ~= "main" and self.publish_wait_ms == 0
+    local result = lib.evbus_publish_event(self.raw, event, sum + ((waits_long or is_on_loop) and NO_WAIT or 0))
     if waits_long and result == EFULL then
         return publish_when_room(self, event, sum)
     end

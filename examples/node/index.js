@@ -35,6 +35,7 @@ const { checkTracer, traceHandler, tracePublish } = require('./tracing.js');
 const DUPLICATE = -2;
 const FOLLOW_UP = 16;
 const NO_WAIT = 32; // the library must never block the event loop
+const TRY = 128; // room.js repeats the call
 const REPORT_TIMEOUT = 64;
 /** @type {string} */
 const version = C.evbus_version();
@@ -180,7 +181,7 @@ class Bus {
 
   /** @param {unknown[]} parts */
   publish(...parts) {
-    this.#publish(toParts(parts, this.#warn), (_, attempt) => attempt());
+    this.#publish(toParts(parts, this.#warn), 0, (_, attempt) => attempt());
   }
 
   /** @param {unknown[]} parts */
@@ -189,7 +190,7 @@ class Bus {
     const { signal, ...options } = /** @type {import('./evbus.js').WaitingOptions} */ (all);
     checkSignal(signal);
     signal?.throwIfAborted();
-    await this.#publish([type, data, options], (call, attempt) =>
+    await this.#publish([type, data, options], TRY, (call, attempt) =>
       this.#waiters.whenRoom({ ...call, signal }, attempt),
     );
   }
@@ -197,13 +198,14 @@ class Bus {
   /**
    * @template T
    * @param {ReturnType<typeof toParts>} parts
+   * @param {number} moreFlags
    * @param {(call: { event: bigint, type: string, flags: number }, attempt: () => void) => T} run
    */
-  #publish([type, data, options], run) {
+  #publish([type, data, options], moreFlags, run) {
     const { flags, fields } = splitFlags(options, this.#warn);
     const exemption = currentInput()?.isJob || deliveryOf(fields.cause)?.isJob ? FOLLOW_UP : 0;
     return this.#send(type, data, fields, (event) => {
-      const call = { event, type, flags: flags | exemption };
+      const call = { event, type, flags: flags | moreFlags | exemption };
       return run(call, () => checkPublished(this, C.evbus_publish_event(this.handle, event, call.flags)));
     });
   }
@@ -213,7 +215,8 @@ class Bus {
     const [type, data, all] = toParts(parts, this.#warn);
     const { signal, ...options } = /** @type {import('./evbus.js').ConfirmOptions} */ (all);
     checkSignal(signal);
-    const { flags, fields } = splitFlags(options, this.#warn);
+    const { flags: given, fields } = splitFlags(options, this.#warn);
+    const flags = given | TRY;
     return this.#send(type, data, fields, (event) => {
       const attempt = () =>
         this.#answers.start('evbus_queue_publish', [event, flags | REPORT_TIMEOUT], receiversOf, signal);

@@ -1,4 +1,4 @@
-// room.js - the calls that wait for room in a bus (publish.wait), without blocking the event loop.
+// room.js - the calls that wait for room in a bus, without blocking the event loop.
 'use strict';
 const { performance } = require('node:perf_hooks');
 const { clearTimeout, setTimeout } = require('node:timers');
@@ -6,7 +6,13 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { C, EvbusError } = require('./native.js');
 
 const LONGEST_PAUSE_MS = 5;
-const OBSTACLE_TOO_SMALL = 3; // waiting cannot help
+const OBSTACLE_PASSING = 1;
+const OBSTACLE_OWN = 2; // the loop runs that consumer during the wait
+
+/** @typedef {{ event: bigint, type: string, flags: number, signal?: AbortSignal }} Call */
+
+/** The flags decide which limits apply. @param {Call} call */
+const lineOf = ({ flags, type }) => `${flags} ${type}`;
 
 /**
  * Waits for `turn`, but no longer than `ms`.
@@ -26,6 +32,18 @@ function waitForTurn(turn, ms, signal) {
 }
 
 /**
+ * What the call that has just failed must wait for. Throws its error if waiting cannot help.
+ * @param {unknown} error
+ */
+function obstacleOf(error) {
+  if (!(error instanceof EvbusError) || error.code !== 'EVBUS_EFULL') throw error;
+  const id = new BigInt64Array(1);
+  const kind = C.evbus_last_obstacle(id);
+  if (kind !== OBSTACLE_PASSING && kind !== OBSTACLE_OWN) throw error;
+  return `obstacle ${id[0]}`;
+}
+
+/**
  * Calls of one type form a line, which keeps their order. The first call of each type also joins the line for
  * its obstacle, a backlog or the outbox. Only the first call in that line polls.
  */
@@ -34,35 +52,49 @@ class Waiters {
   #lines = new Map();
   #waitMs;
 
-  /** @param {number} waitMs */
+  /** @param {number} waitMs the setting publish.wait; with 0, the library ends each wait */
   constructor(waitMs) {
-    this.#waitMs = waitMs;
+    this.#waitMs = waitMs || Infinity;
   }
 
   /**
    * Repeats `publish` while the bus has no room for the event.
    * @template T
-   * @param {{ event: bigint, type: string, flags: number, signal?: AbortSignal }} call
+   * @param {Call} call
    * @param {() => T} publish throws if there is no room; nobody waits behind a promise that it returns
    * @returns {T | Promise<T>}
    */
-  whenRoom({ event, type, flags, signal }, publish) {
-    if (this.#waitMs === 0) return publish();
+  whenRoom(call, publish) {
+    if (this.#lines.size === 0 || !this.#lines.has(lineOf(call))) {
+      try {
+        return publish();
+      } catch (error) {
+        obstacleOf(error);
+      }
+    }
+    return this.#wait(call, publish);
+  }
+
+  /**
+   * @template T
+   * @param {Call} call
+   * @param {() => T} publish
+   */
+  async #wait(call, publish) {
+    const { event, flags, signal } = call;
     const deadline = performance.now() + this.#waitMs;
     let result = /** @type {T} */ (undefined);
     /** Returns the obstacle, if there is one. */
-    const attempt = () => {
+    const retry = () => {
+      signal?.throwIfAborted();
       try {
         result = publish();
         return undefined;
       } catch (error) {
-        if (!(error instanceof EvbusError) || error.code !== 'EVBUS_EFULL') throw error;
-        const id = new BigInt64Array(1);
-        if (C.evbus_last_obstacle(id) === OBSTACLE_TOO_SMALL || performance.now() >= deadline) throw error;
-        return `obstacle ${id[0]}`;
+        if (performance.now() >= deadline) throw error;
+        return obstacleOf(error);
       }
     };
-    const retry = () => (signal?.throwIfAborted(), attempt());
 
     /** Waits until this obstacle is gone, and returns the next one. @param {string} obstacle */
     const pass = (obstacle) =>
@@ -74,20 +106,16 @@ class Waiters {
         }
       });
 
-    const key = `${flags} ${type}`; // the flags decide which limits apply
-    const wait = async () => {
-      C.evbus_event_ref(event);
-      try {
-        // This line needs no timer, because the calls ahead have earlier deadlines.
-        await this.#inLine(key, Infinity, signal, async () => {
-          for (let obstacle = retry(); obstacle;) obstacle = await pass(obstacle);
-        });
-        return result;
-      } finally {
-        C.evbus_event_unref(event);
-      }
-    };
-    return this.#lines.has(key) || attempt() ? wait() : result;
+    C.evbus_event_ref(event);
+    try {
+      // This line needs no timer, because the calls ahead have earlier deadlines.
+      await this.#inLine(lineOf(call), Infinity, signal, async () => {
+        for (let obstacle = retry(); obstacle;) obstacle = await pass(obstacle);
+      });
+      return result;
+    } finally {
+      C.evbus_event_unref(event);
+    }
   }
 
   /**

@@ -1,4 +1,4 @@
-// wait.test.js - the setting publish.wait.
+// wait.test.js - waiting for room, by default and with the setting publish.wait.
 import assert from 'node:assert/strict';
 import { performance } from 'node:perf_hooks';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ import { C } from '../native.js';
 
 for (const method of /** @type {const} */ (['publishWaiting', 'publishConfirmed']))
   test(`handlers run while ${method}() waits for room`, async () => {
-    const bus = new Bus({ 'publish.wait': '10m' });
+    const bus = new Bus({ 'bus.mode': 'local-only', 'publish.wait': '10m' });
     const numbers = Array.from({ length: 100 }, (_, i) => i);
     /** @type {unknown[]} */
     const seen = [];
@@ -71,7 +71,7 @@ test('publishWaiting() is rejected when the time is up', async () => {
  * @param {string} wait
  */
 function fullBus(wait) {
-  const bus = new Bus({ 'publish.wait': wait });
+  const bus = new Bus({ 'bus.mode': 'local-only', 'publish.wait': wait });
   const { promise, resolve } = gate();
   /** @type {unknown[]} */
   const seen = [];
@@ -145,3 +145,34 @@ test('an event that never fits does not wait', async () => {
   await assert.rejects(bus.publishWaiting('row', new Uint8Array(100_000)), /the event is larger/);
   await bus.close();
 });
+
+for (const method of /** @type {const} */ (['publishWaiting', 'publishConfirmed'])) {
+  test(`by default, a burst of ${method}() arrives whole and in order`, async () => {
+    const bus = new Bus({ 'bus.mode': 'local-only' });
+    const numbers = Array.from({ length: 200 }, (_, i) => i);
+    /** @type {unknown[]} */
+    const seen = [];
+    bus.on('row', ({ data }) => void seen.push(data), { size: 10 });
+    await Promise.all(numbers.map((number) => bus[method]('row', number)));
+    await bus.close();
+    assert.deepEqual(seen, numbers);
+  });
+
+  test(`by default, ${method}() reports a stalled backlog`, async () => {
+    const bus = new Bus({ 'bus.mode': 'local-only' });
+    const { promise, resolve } = gate();
+    bus.on('row', () => promise, { size: 1 });
+    const calls = Array.from({ length: 50 }, () => bus[method]('row'));
+    await Promise.allSettled(calls);
+    await assert.rejects(calls[49], { code: 'EVBUS_EPARTIAL', message: /row/ });
+    resolve();
+    await bus.close();
+  });
+
+  test(`${method}() does not repeat a call that outbox.full=reject has refused`, async () => {
+    const bus = new Bus({ 'redis.url': 'unix:///nonexistent', 'outbox.events': 1, 'outbox.full': 'reject' });
+    bus.publish('row');
+    await assert.rejects(bus[method]('row'), { code: 'EVBUS_EFULL' });
+    await assert.rejects(bus.close(0));
+  });
+}

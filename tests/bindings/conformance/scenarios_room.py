@@ -1,9 +1,9 @@
-"""However a handler publishes, a failure for lack of room costs its input no attempt."""
+"""Publishing to a full outbox or backlog. However a handler publishes, a failure costs its input no attempt."""
 
 from contextlib import closing
-from typing import Callable
+from typing import Callable, List
 
-from harness import Driver, Failure, Run, numbered, same, scenario, settle, until
+from harness import Driver, Failure, Run, expect, numbered, same, scenario, settle, until
 from proxy import Proxy
 
 ROOM = 32  # events; enough for the output of all handlers
@@ -14,6 +14,55 @@ def fill(subject: Driver) -> None:
         if subject.answer(subject.send("publish", "out", "none"))[0] == "error":
             return
     raise Failure("no publish call was refused")
+
+
+def publish_until_partial(subject: Driver, missed_by: str) -> List[str]:
+    """Returns the ids of all calls, of which the last has failed."""
+    ids = numbered(20 * ROOM)
+    for count, id in enumerate(ids, 1):
+        status, *error = subject.answer(subject.send("publish", "row", "none", f"id={id}"))
+        if status == "error":
+            same(error[0], "EPARTIAL", "the error")
+            expect(missed_by in error[1], f"the message does not name {missed_by}: {error[1]}")
+            return ids[:count]
+    raise Failure("no publish call has failed")
+
+
+@scenario("limits")
+def publish_reports_a_stalled_backlog(run: Run) -> None:
+    subject = run.subject("history.enabled=no", "workers=3")
+    subject.subscribe("stalled", "row", f"size={ROOM}")
+    subject.subscribe("roomy", "*")
+    subject.publish("row", ["first"], "@do=hold")
+    subject.started("stalled", 1)
+    ids = ["first", *publish_until_partial(subject, "row")]
+    subject.do("open", "first")
+    same(subject.finished("roomy", len(ids)), ids, "events of the other subscription")
+    same(subject.finished("stalled", len(ids) - 1), ids[:-1], "events whose calls have succeeded")
+
+
+@scenario("limits")
+def publish_reports_a_full_outbox(run: Run) -> None:
+    subject = run.subject(f"redis.path={run.folder / 'nowhere'}", f"outbox.events={ROOM}")
+    subject.do("subscribe", "s", "row")
+    ids = publish_until_partial(subject, "outbox")
+    same(len(ids), ROOM + 1, "calls")
+    same(subject.finished("s", len(ids)), ids, "local events")
+    subject.kill()
+
+
+@scenario("report")
+def awaited_burst_arrives_whole(run: Run) -> None:
+    subject = run.subject("history.enabled=no", "workers=8")
+    subject.subscribe("out", "out", "size=2")
+    subject.subscribe("in", "in")
+    subject.publish("out", ["first"], "@do=hold")
+    subject.started("out", 1)
+    subject.send("publish", "in", "none", "id=burst", f"@do={','.join(['await', 'confirm'] * ROOM)}")
+    until(lambda: subject.stat("out", "queued") > 0, "the backlog to fill")
+    subject.do("open", "first")
+    subject.finished("in", 1)
+    subject.finished("out", 1 + 2 * ROOM)
 
 
 def check_redelivery(subject: Driver, peer: Driver, block: Callable[[], object], free: Callable[[], object],

@@ -29,6 +29,7 @@ var codes = map[evbus.Code]string{
 	evbus.ErrParse: "EPARSE", evbus.ErrTLS: "ETLS", evbus.ErrAuth: "EAUTH", evbus.ErrDenied: "EDENIED",
 	evbus.ErrNotSupported: "ENOTSUP", evbus.ErrDeadlock: "EDEADLK", evbus.ErrFork: "EFORK",
 	evbus.ErrNoResponder: "ENORESPONDER", evbus.ErrRemote: "EREMOTE", evbus.ErrSystem: "ESYS",
+	evbus.ErrPartial: "EPARTIAL",
 }
 
 type subscription struct {

@@ -45,6 +45,7 @@ pub const EVBUS_EFORK: c_int = -15;
 pub const EVBUS_ENORESPONDER: c_int = -16;
 pub const EVBUS_EREMOTE: c_int = -17;
 pub const EVBUS_ESYS: c_int = -18;
+pub const EVBUS_EPARTIAL: c_int = -19;
 
 pub const EVBUS_SENT_LOCAL: c_int = 1;
 pub const EVBUS_SENT_REDIS: c_int = 2;
@@ -57,6 +58,7 @@ pub const EVBUS_NO_HISTORY: c_int = 4;
 pub const EVBUS_BATCH: c_int = 8;
 pub const EVBUS_FOLLOW_UP: c_int = 16;
 pub const EVBUS_NO_WAIT: c_int = 32;
+pub const EVBUS_TRY: c_int = 128;
 pub const EVBUS_REPORT_TIMEOUT: c_int = 64;
 
 pub const EVBUS_OBSTACLE_NONE: c_int = 0;

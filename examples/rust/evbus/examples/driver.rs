@@ -225,6 +225,8 @@ impl Driver {
 
 fn code_name(code: i32) -> String {
     match code {
+        sys::EVBUS_EAWAY => "EAWAY".into(),
+        sys::EVBUS_EPARTIAL => "EPARTIAL".into(),
         sys::EVBUS_ETOOBIG => "ETOOBIG".into(),
         sys::EVBUS_EREMOTE => "EREMOTE".into(),
         sys::EVBUS_ENORESPONDER => "ENORESPONDER".into(),
