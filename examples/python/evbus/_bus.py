@@ -205,8 +205,8 @@ class Bus:
     async def lifespan(self, app: object = None) -> AsyncIterator[None]:
         """`async with bus` for a server that may skip Python's exit hooks: FastAPI(lifespan=bus.lifespan).
 
-        A timeout of closing is logged, not raised. Plain functions then get another close_timeout, after which their
-        jobs return to the group.
+        A failure of closing is logged, not raised. After a timeout, plain functions get another close_timeout, and
+        then their jobs return to the group.
         """
         await self.__aenter__()
         try:
@@ -217,10 +217,13 @@ class Bus:
             except Timeout as problem:
                 log.warning("%s", problem)
                 await _closing.afinish(self._handle)
+            except Error as loss:
+                log.warning("%s", loss)
 
     def close(self, timeout: Optional[Seconds] = None) -> None:
         """Wait until all events are sent and handled, and disconnect. After evbus.Timeout, closing continues.
 
+        It also raises for lost events that flush() has not reported; the bus is then closed.
         Without a timeout, the setting close_timeout counts, as in `with` and at the end of the program. Inside a
         handler, closing only starts.
         """

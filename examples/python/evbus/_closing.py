@@ -21,6 +21,7 @@ from ._callbacks import POLL, abandon, drain
 from ._crash import excuse, is_crashing
 from ._handler import Callback
 from ._lib import LOG_FN, BusHandle, Error, Timeout, api, lib
+from ._os_exit import call_before_os_exit, flush_all
 from ._signals import uninterrupted
 from ._subscription import release_own_events
 from ._tasks import Tasks, running_loop
@@ -80,6 +81,8 @@ def _wait(bus: BusHandle, timeout: float, for_handlers: bool = True) -> None:
             if not left:
                 bus.close_waited += max(0, timeout)
                 raise excuse(timed_out(problem, timeout)) from None
+        except Error as loss:  # the bus is closed
+            raise excuse(loss) from None
         if closed.done():
             time.sleep(min(left, 0.01))
         else:
@@ -166,6 +169,7 @@ def open_buses() -> List[BusHandle]:
 
 def close_at_exit(bus: BusHandle) -> None:
     _open.add(bus)
+    call_before_os_exit(_send_outboxes)
     util = sys.modules.get("multiprocessing.util")
     if util and os.getpid() not in _finalized:
         # Children of multiprocessing skip atexit, and forget the finalizers that they have when they start.
@@ -259,12 +263,20 @@ def _end_callbacks(bus: BusHandle) -> None:
         lib.evbus_set_log(bus, 0, LOG_FN(0), None)
         abandon(bus)
     else:
+        with suppress(Error):
+            lib.evbus_close(bus, 0)  # after Ctrl-C, freeing must not wait for Redis
         free(bus)
 
 
 def _wait_for_dropped(end: float) -> None:
     while BusHandle.being_freed and time.monotonic() < end:
         time.sleep(0.01)
+
+
+def _send_outboxes() -> None:
+    ends = [end for end, _ in list(BusHandle.being_freed.values())]
+    flush_all(open_buses())
+    _wait_for_dropped(max(ends, default=0))
 
 
 def _free_dropped() -> None:

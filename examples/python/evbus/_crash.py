@@ -2,13 +2,13 @@
 
 import sys
 
-from ._lib import Timeout
+from ._lib import Error
 
 _FROM_CLOSING = "_is_from_closing"
 
 
-def excuse(problem: Timeout) -> Timeout:
-    """Mark the error of a close that has timed out. It is no crash, even if it ends the program."""
+def excuse(problem: Error) -> Error:
+    """Mark the error of a close that has failed. It is no crash, even if it ends the program."""
     setattr(problem, _FROM_CLOSING, True)
     return problem
 

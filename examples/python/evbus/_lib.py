@@ -183,6 +183,8 @@ class BusHandle(Handle):
 
     @classmethod
     def _free(cls, address: int) -> None:
+        with suppress(Error):
+            lib.evbus_close(address, 0)  # after Ctrl-C, freeing must not wait for Redis
         cls.release(address)
         cls.being_freed.pop(address, None)
 

@@ -44,6 +44,60 @@ for n in range(20):
     def test_a_redis_that_is_away(self) -> None:
         self.check("bus.publish('n')", url="unix:///nonexistent", errors="at exit")
 
+    def test_os_exit_sends_the_outbox(self) -> None:
+        program = """
+bus = evbus.Bus(sys.argv[1], close_timeout="30s")
+for opener in (lambda: bus), lambda: evbus.Bus(sys.argv[1], close_timeout="30s"):
+    if not os.fork():
+        opener().publish("rq.done")
+        os._exit(3)
+    print(os.waitstatus_to_exitcode(os.wait()[1]))
+print(len(bus.history(type="rq.done").result(30)))
+"""
+        self.check(program, "3\n3\n2\n")
+
+    def test_os_exit_acknowledges_nothing(self) -> None:
+        program = """
+bus = evbus.Bus(sys.argv[1], close_timeout="30s")
+jobs = bus.events("rq.job", group="rq")
+bus.wait(30)
+bus.publish("rq.job")
+for job in jobs:
+    bus.publish("rq.result")
+    os._exit(0)
+"""
+        self.check(program)
+        with evbus.Bus(self.redis.url) as bus:
+            self.assertEqual(len(bus.history(type="rq.result").result(30)), 1)
+            self.assertEqual([group["in_hand"] for group in bus.groups("rq.job").result(30)], [1])
+
+    def test_os_exit_gives_up_in_an_outage(self) -> None:
+        self.check("bus.publish('n')\nos._exit(4)", status=4, url="unix:///nonexistent", errors="1 event still waits")
+
+    def test_os_exit_does_not_wait_for_the_parents_bus(self) -> None:
+        program = """
+bus = evbus.Bus(sys.argv[1], close_timeout="1h")
+bus.publish("n")
+if not os.fork():
+    os._exit(3)
+print(os.waitstatus_to_exitcode(os.wait()[1]), flush=True)
+os.kill(os.getpid(), signal.SIGKILL)
+"""
+        self.check(program, "3\n", status=-signal.SIGKILL, url="unix:///nonexistent")
+
+    def test_closing_raises_for_lost_events_and_the_exit_hook_logs_them(self) -> None:
+        program = """
+buses = [evbus.Bus(sys.argv[1], outbox_age="1ms", close_timeout="30s") for _ in range(2)]
+for one in buses:
+    one.publish("n")
+try:
+    buses[0].close()
+except evbus.Error as problem:
+    print(problem.code.name)
+buses[0].close()
+"""
+        self.check(program, "EFULL\n", url="unix:///nonexistent", errors="at exit: 1 event was dropped")
+
     def test_an_outage_does_not_double_the_close_timeout(self) -> None:
         program = """
 other = evbus.Bus("unix:///nonexistent", close_timeout="1500ms")
