@@ -22,7 +22,7 @@ const (
 // Close gives up after five seconds in which no handler has finished and Redis has acknowledged nothing, or
 // ten while a handler runs whose event cannot be redelivered. It waits at most 15 seconds in all, and one
 // more to clean up. When it gives up, it cancels the context of the handlers that still run, and its error
-// says what it was waiting for.
+// says what it was waiting for. It also fails for dropped events that Flush has not reported.
 //
 // If a panic runs Close as a deferred call, the events that stay unfinished count as after a crash: see
 // "man 3 evbus_note_crash".
@@ -104,14 +104,15 @@ func (b *Bus) closeRaw(timeout time.Duration) error {
 		defer timer.Stop()
 		expired = timer.C
 	}
-	if _, err := call(func() C.int { return C.evbus_close(b.raw, shortMillis(timeout)) }); err != nil {
+	_, err := call(func() C.int { return C.evbus_close(b.raw, shortMillis(timeout)) })
+	if err != nil && C.evbus_mode(b.raw) != C.EVBUS_MODE_CLOSED {
 		return err
 	}
 	ended := make(chan struct{})
 	go func() { b.handlers.Wait(); close(ended) }()
 	select {
 	case <-ended:
-		return nil
+		return err // nil, or the events that were lost
 	case <-expired:
 		return &Error{ErrTimeout, "the bus is closed, but a handler still runs"}
 	}

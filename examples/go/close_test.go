@@ -2,6 +2,7 @@ package evbus_test
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"sync/atomic"
 	"syscall"
@@ -10,6 +11,13 @@ import (
 
 	"evbus"
 )
+
+func TestCloseFailsForLostEvents(t *testing.T) {
+	bus, err := evbus.Open(map[string]string{"redis.path": "/nonexistent", "outbox.age": "1ms", "log.stderr": "no"})
+	must(t, err)
+	must(t, bus.Publish("a", nil))
+	equal(t, errors.Is(bus.CloseWithin(time.Minute), evbus.ErrFull), true)
+}
 
 // The tests that run in parallel measure the real timeouts of Close.
 

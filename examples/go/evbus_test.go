@@ -380,7 +380,7 @@ func TestExit(t *testing.T) {
 		redis := newServer(t)
 		redis.stop()
 		child := exec.Command(os.Args[0], "-test.run=TestExit")
-		child.Env = append(os.Environ(), "TEST_EXITS=yes", "EVBUS_REDIS_URL="+redis.url())
+		child.Env = append(os.Environ(), "TEST_EXITS=yes", "EVBUS_CLOSE_TIMEOUT=50ms", "EVBUS_REDIS_URL="+redis.url())
 		began := time.Now()
 		said, err := child.CombinedOutput()
 		if err != nil || time.Since(began) > 3*time.Second {

@@ -39,7 +39,18 @@ function isDoneBy(promise, end) {
 }
 
 /**
- * Rejects if events are left unsent or unhandled at the deadline.
+ * Throws if the bus is still closing, or has lost events that no flush has reported.
+ * @param {bigint} bus
+ * @param {number} timeout in milliseconds
+ */
+function checkClosed(bus, timeout) {
+  const result = C.evbus_close(bus, 0);
+  if (result === ETIMEDOUT) throw timedOut(timeout);
+  check(result);
+}
+
+/**
+ * Rejects if events were lost, or are left unsent or unhandled at the deadline.
  * @param {bigint} bus
  * @param {InstanceType<typeof import('./answers.js').Answers>} answers
  * @param {Set<InstanceType<typeof import('./subscription.js').Subscription>>} subscriptions
@@ -61,10 +72,10 @@ async function closeBus(bus, answers, subscriptions, timeout) {
   // The shortest timeout limits the library's wait for a first connection, and the last its wait for handlers.
   answers.ask('evbus_queue_close_bus', [Math.min(timeout, LONGEST)], () => {}).catch(() => {});
   // The deadline is applied here: the library would stop waiting for handlers a second before it.
-  const closed = answers.ask('evbus_queue_close_bus', [LONGEST], () => {});
+  const closed = answers.ask('evbus_queue_close_bus', [LONGEST], () => {}).catch(() => {});
   setImmediate(() => subscriptions.forEach((subscription) => subscription.closeIfUnused()));
   const ends = [...subscriptions].map(({ closed }) => closed);
-  if (inTime && (await isDoneBy(Promise.all([closed, ...ends]), end))) return;
+  if (inTime && (await isDoneBy(Promise.all([closed, ...ends]), end))) return checkClosed(bus, timeout);
 
   if ([...subscriptions].some(({ isBusy }) => isBusy)) {
     for (const subscription of subscriptions) subscription.close(); // returns the events that were only read ahead
@@ -75,8 +86,7 @@ async function closeBus(bus, answers, subscriptions, timeout) {
     await isDoneBy(closed, performance.now() + GRACE);
     throw new EvbusError(ETIMEDOUT, 'a handler was still running when the bus was closed');
   }
-  closed.catch(() => {});
-  if (C.evbus_close(bus, 0) !== 0) throw timedOut(timeout);
+  checkClosed(bus, timeout);
 }
 
 /**

@@ -4,7 +4,7 @@ ffi.cdef("int getpid(void);")
 
 local HOUR = 3600
 local bus = assert(evbus.open({ ["redis.url"] = "unix://" .. arg[2], ["log.stderr"] = "no", ["outbox.age"] = "1h",
-    ["outbox.events"] = 1, ["publish.wait"] = arg[1] == "publish" and "1h" or 0 }))
+    ["outbox.events"] = 1, ["publish.wait"] = arg[1] == "publish" and "1h" or 0, ["close.timeout"] = 0 }))
 local plain, handled = assert(bus:subscribe("never")), assert(bus:subscribe("never", nil, print))
 assert(bus:subscribe("question"))
 assert(bus:publish("unsent"))

@@ -4,6 +4,8 @@ import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { Bus } from '../index.js';
+import { Redis } from './redis.js';
 
 const opening = `const { Bus } = require(${JSON.stringify(fileURLToPath(new URL('../index.js', import.meta.url)))});`;
 
@@ -12,7 +14,7 @@ const run = (program) => promisify(execFile)(process.execPath, ['--eval', progra
 /** Runs `end` in the main thread, once a worker has published 437 events that it cannot send. */
 function endWorker(options, end) {
   const worker = `${opening}
-    const bus = new Bus({ 'redis.path': '/nonexistent' }, ${options});
+    const bus = new Bus({ 'redis.path': '/nonexistent', 'close.timeout': '50ms' }, ${options});
     for (let i = 0; i < 437; i++) bus.publish('row');
     require('node:worker_threads').parentPort.postMessage('done');
     setInterval(() => {}, 1000);`;
@@ -26,6 +28,35 @@ for (const end of ['worker.terminate()', 'process.exit()']) {
     assert.match((await endWorker('{}', end)).stderr, /\b437 events/);
   });
 }
+
+test('worker.terminate() sends the outbox', async () => {
+  const redis = new Redis();
+  await redis.start();
+  const worker = `${opening}
+    const bus = new Bus({ ...${JSON.stringify(redis.settings)}, 'close.timeout': '1m', 'batch.interval': '1m' });
+    bus.publish('row', 1, { batch: true });
+    require('node:worker_threads').parentPort.postMessage('done');
+    setInterval(() => {}, 1000);`;
+  await run(`
+    const worker = new (require('node:worker_threads').Worker)(${JSON.stringify(worker)}, { eval: true });
+    worker.on('message', () => worker.terminate());`);
+  const bus = new Bus(redis.settings);
+  assert.equal((await bus.history({ type: 'row.batch' })).length, 1);
+  await bus.close(60000);
+});
+
+const losing = `${opening}
+  const bus = new Bus({ 'redis.path': '/nonexistent', 'outbox.age': '1ms' });
+  bus.publish('row');`;
+
+test('close() rejects for lost events', async () => {
+  const { stdout } = await run(`${losing} bus.close(60000).catch(({ code }) => console.log(code));`);
+  assert.equal(stdout, 'EVBUS_EFULL\n');
+});
+
+test('lost events do not change the exit status', async () => {
+  assert.match((await run(losing)).stderr, /the process ends: 1 event was dropped/);
+});
 
 test('standard error gets that report, because a logger can no longer run', async () => {
   const { stderr } = await endWorker('{ logger: { error() {}, warn() {} } }', 'worker.terminate()');

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-/// A bus. Clones are the same bus; when the last one is dropped, it ends at once. Call
-/// [`close`](Bus::close) before, so that nothing is lost.
+/// A bus. Clones are the same bus; dropping the last one blocks for up to `close.timeout` while it
+/// sends the outbox. Call [`close`](Bus::close) before, so that handlers finish their backlog.
 #[derive(Clone)]
 pub struct Bus(Arc<Handle>);
 
@@ -200,7 +200,8 @@ impl Bus {
         check(unsafe { sys::evbus_flush(self.raw(), ms(timeout)) }).map(drop)
     }
 
-    /// Sends and handles what waits, then ends the bus and its subscriptions.
+    /// Sends and handles what waits, then ends the bus and its subscriptions. Also fails for
+    /// dropped events that [`flush`](Bus::flush) has not reported.
     pub fn close(&self, timeout: Duration) -> Result<()> {
         self.0.note_crash_if_dying();
         check(unsafe { sys::evbus_close(self.raw(), ms(timeout)) }).map(drop)

@@ -35,8 +35,12 @@ fn a_report_tells_a_failure_from_an_unknown_outcome() -> Result<(), Error> {
     let outbox = url.replace("unix://", "") + ".outbox";
 
     for (file, outcome) in [("", sys::EVBUS_FAILED), (&outbox, sys::EVBUS_UNKNOWN)] {
-        let bus =
-            Bus::open([("outbox.file", file), ("outbox.bytes", "1MiB"), ("redis.url", &url)])?;
+        let bus = Bus::open([
+            ("outbox.file", file),
+            ("outbox.bytes", "1MiB"),
+            ("close.timeout", "50ms"),
+            ("redis.url", &url),
+        ])?;
         let report = send(&bus)?;
         drop(bus);
 
