@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 enum { EVENTS = 3, PATIENCE_MS = 60000 };
@@ -63,13 +64,35 @@ static void end_unclosed(void)
     publish(evbus_open_env(NULL, NULL), NULL, NULL);
 }
 
-static void end_in_handler(void)
+static void end_with_handler(void)
+{
+    publish(evbus_open_env(NULL, NULL), "deliver=workers", print);
+}
+
+static void end_after_fork(void)
+{
+    end_unclosed();
+    int status = 0;
+    must(fork() == 0 || (wait(&status) > 0 && status == 0));
+}
+
+static void exit_in_handler(evbus *bus, const char *options)
 {
     sem_init(&started, 0, 0);
-    publish(evbus_default(), NULL, call_exit);
+    publish(bus, options, call_exit);
     sem_post(&started);
     for (;;)
         pause();
+}
+
+static void end_in_handler(void)
+{
+    exit_in_handler(evbus_default(), NULL);
+}
+
+static void end_on_worker(void)
+{
+    exit_in_handler(evbus_open_env(NULL, NULL), "deliver=workers");
 }
 
 int main(int argc, char **argv)
@@ -78,8 +101,12 @@ int main(int argc, char **argv)
         const char *name;
         void (*run)(void);
     } endings[] = {
-        {"close", end_by_close},   {"free", end_by_free},      {"return", end_by_return},
-        {"outage", end_by_return}, {"unclosed", end_unclosed}, {"handler_exits", end_in_handler},
+        {"close", end_by_close},           {"free", end_by_free},
+        {"free_outage", end_by_free},      {"return", end_by_return},
+        {"outage", end_by_return},         {"unclosed", end_unclosed},
+        {"unclosed_outage", end_unclosed}, {"unclosed_handler", end_with_handler},
+        {"fork", end_after_fork},          {"handler_exits", end_in_handler},
+        {"worker_exits", end_on_worker},
     };
     for (size_t i = 0; argc == 2 && i < sizeof endings / sizeof *endings; i++) {
         if (strcmp(argv[1], endings[i].name) == 0) {

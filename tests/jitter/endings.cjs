@@ -30,7 +30,7 @@ const endings = {
 if (isMainThread) {
   endings[process.argv[2]]();
 } else {
-  const bus = new Bus({ 'redis.path': '/nonexistent' });
+  const bus = new Bus({ 'redis.path': '/nonexistent', 'close.timeout': '100ms' });
   bus.on('task', () => {});
   bus.publish('task');
   parentPort.postMessage('published');

@@ -82,4 +82,17 @@ def end_slow_handler() -> None:
     started.wait()
 
 
+def end_os_exit() -> None:
+    publish(open_bus())
+    os._exit(3)
+
+
+def end_forked_job() -> None:
+    bus = open_bus()
+    if os.fork() == 0:
+        publish(bus)
+        os._exit(0)
+    assert os.wait()[1] == 0
+
+
 globals()["end_" + sys.argv[1]]()

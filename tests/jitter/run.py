@@ -21,6 +21,7 @@ JOBS_PER_CPU = 24  # the programs mostly sleep
 
 COMMANDS = {
     "c": [str(BUILD / "jitter-endings")],
+    "lua": ["luajit", str(HERE / "endings.lua")],
     "python": [sys.executable, "-S", str(HERE / "endings.py")],
     "node": ["node", str(HERE / "endings.cjs")],
 }
@@ -38,11 +39,18 @@ class Ending(NamedTuple):
 LOSS = r"\d events? (was|were) dropped|unconfirmed event"
 ENDINGS = {
     "c_close": Ending(handles=True, stores=True),
-    "c_free": Ending(),
+    "c_free": Ending(stores=True),
+    "c_free_outage": Ending(logs=LOSS, has_redis=False, close_timeout="100ms"),
     "c_return": Ending(handles=True, stores=True),
     "c_outage": Ending(logs=LOSS, has_redis=False, close_timeout="100ms"),
-    "c_unclosed": Ending(),
+    "c_unclosed": Ending(stores=True),
+    "c_unclosed_outage": Ending(logs="3 events were unconfirmed", has_redis=False, close_timeout="100ms"),
+    "c_unclosed_handler": Ending(stores=True),
+    "c_fork": Ending(stores=True),
     "c_handler_exits": Ending(),
+    "c_worker_exits": Ending(stores=True),
+    "lua_return": Ending(stores=True),
+    "lua_exit": Ending(stores=True),
     "python_with": Ending(handles=True, stores=True),
     "python_return": Ending(handles=True, stores=True),
     "python_exception": Ending(status=1, handles=True, stores=True, logs="RuntimeError: expected"),
@@ -50,6 +58,8 @@ ENDINGS = {
     "python_ctrl_c": Ending(logs=LOSS, has_redis=False),
     "python_outage": Ending(logs=LOSS, has_redis=False, close_timeout="100ms"),
     "python_slow_handler": Ending(close_timeout="100ms"),
+    "python_os_exit": Ending(status=3, stores=True),
+    "python_forked_job": Ending(stores=True),
     "node_close": Ending(handles=True, stores=True),
     "node_return": Ending(),
     "node_exception": Ending(status=1, logs="Error: expected"),
@@ -94,6 +104,8 @@ def environment(name: str, seed: int, socket: str) -> Dict[str, str]:
         "EVBUS_CLOSE_TIMEOUT": ending.close_timeout,
         "EVBUS_REDIS_CONNECT_TIMEOUT": "60s",
         "EVBUS_REDIS_PING_TIMEOUT": "60s",
+        "LD_LIBRARY_PATH": str(BUILD),
+        "LUA_PATH": f"{ROOT}/examples/lua/?.lua;;",
         "NODE_PATH": str(BUILD / "languages/node"),
         "PYTHONPATH": str(ROOT / "examples/python"),
         "PYTHONPYCACHEPREFIX": str(BUILD / "languages/python/cache"),
