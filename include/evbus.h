@@ -214,8 +214,8 @@ evbus *evbus_open_env(const char *file, const char *settings);
 evbus *evbus_default(void);
 /* Graceful shutdown: waits until all events are sent and handled, and disconnects. Meanwhile
  * handlers, and threads that process an event from a queue, can still publish and reply; other
- * callers get EVBUS_ECLOSED. Dropped events are logged, but do not make this call fail;
- * evbus_flush() fails for events that the outbox has dropped.
+ * callers get EVBUS_ECLOSED. Like evbus_flush(), it fails for dropped or refused events that have
+ * not been reported yet; the bus is then closed.
  * EVBUS_ETIMEDOUT: closing continues. Prefer one call with the whole timeout: after several short
  * ones, the next process repeats more events.
  * To shut down, call evbus_close(), then evbus_unsubscribe() for each subscription, and then
@@ -227,7 +227,8 @@ int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
  * It applies to running events that closing leaves unfinished: a sole job uses an attempt, several
  * jobs stay pending, and a durable subscription or leader counts a crash. */
 int evbus_note_crash(evbus *bus);
-/* The last step of a shutdown; see evbus_close(). Unsent events are dropped and logged. Waits for
+/* The last step of a shutdown; see evbus_close(). Without closing, it sends the outbox for up to
+ * close.timeout, as the process does at exit. Events that remain are dropped and logged. Waits for
  * running handlers, and up to a second for Redis to take the results of those that finished after
  * closing had timed out. */
 void evbus_free(evbus *bus);
