@@ -38,7 +38,6 @@ services:
       EVBUS_LOG_STDERR: "yes"
       EVBUS_OUTBOX_AGE: 10m
       EVBUS_OUTBOX_FULL: reject
-      EVBUS_FAILOVER_WINDOW: 30s
       # Only the containers of this file reach the port: it is not published.
       EVBUS_HTTP_LISTEN: 0.0.0.0:9101
     healthcheck:

@@ -47,7 +47,6 @@ spec:
             - {name: EVBUS_LOG_STDERR, value: "yes"}
             - {name: EVBUS_OUTBOX_AGE, value: 10m}
             - {name: EVBUS_OUTBOX_FULL, value: reject}
-            - {name: EVBUS_FAILOVER_WINDOW, value: 30s}
             # If the service publishes, enable this setting, and see the volume "outbox".
             #- {name: EVBUS_OUTBOX_FILE, value: /var/lib/evbus-example/outbox/}
             # Answers over IPv6 and IPv4. On nodes without IPv6, use "0.0.0.0:9101".

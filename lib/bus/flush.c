@@ -46,7 +46,7 @@ static void time_out(struct flush *flush)
 {
     struct evbus *bus = flush->op.bus;
     char why[EVB_FAULT_TEXT];
-    long long unsent = atomic_load(&bus->account.owed.events);
+    long long unsent = evb_account_unconfirmed(&bus->account);
     evb_bus_away(bus, why);
     evb_fail(EVBUS_ETIMEDOUT, "%lld %s for Redis after %d ms (%s)", unsent,
              evb_plural(unsent, "event still waits", "events still wait"), EVB_REPORT_TIMEOUT_MS,
@@ -167,7 +167,8 @@ int evbus_flush(evbus *bus, int timeout_ms)
         rc = evb_bus_may_wait(bus, "evbus_flush", timeout_ms);
     if (rc != 0)
         return rc;
-    if (timeout_ms == 0 && evb_account_events(&bus->account) == 0)
+    if (timeout_ms == 0 && evb_account_events(&bus->account) == 0 &&
+        atomic_load(&bus->account.resent.events) == 0)
         return report_losses(bus);
     evb_bus_ref(bus); /* a callback may free the bus meanwhile */
     struct flush *flush = timed_flush_new(bus, NULL, NULL);
@@ -175,7 +176,7 @@ int evbus_flush(evbus *bus, int timeout_ms)
     if (rc == 0) {
         rc = report_losses(bus);
     } else if (rc == EVBUS_ETIMEDOUT) {
-        long long unsent = atomic_load(&bus->account.owed.events);
+        long long unsent = evb_account_unconfirmed(&bus->account);
         evb_fail(rc, "%lld %s%s after %d ms (%s)", unsent,
                  evb_plural(unsent, "event still waits", "events still wait"),
                  caller.is_loop_blocked ? "" : " for Redis", timeout_ms, caller.why);

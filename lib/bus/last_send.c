@@ -85,7 +85,7 @@ static long long count_batched(struct evbus *bus)
 
 bool evb_last_send_has_events(struct evbus *bus)
 {
-    return count_batched(bus) > 0 || atomic_load(&bus->account.owed.events) > 0;
+    return count_batched(bus) > 0 || evb_account_unconfirmed(&bus->account) > 0;
 }
 
 /* Of the events in the outbox, a file omits only requests and replies, whose requester notices, and

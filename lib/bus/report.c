@@ -21,7 +21,7 @@ static int64_t gauge_outbox_events(const struct evbus *bus)
 
 static int64_t gauge_failover_events(const struct evbus *bus)
 {
-    int64_t events = 0;
+    int64_t events = atomic_load(&bus->account.resent.events);
     EVB_PARTITIONS(bus, part)
         events += atomic_load(&part->redis.outbox.window.events);
     return events;

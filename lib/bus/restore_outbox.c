@@ -296,6 +296,7 @@ static int restore_all(struct evbus *bus, const char *path)
         evb_publish_restored(bus, item);
     }
     evb_account_keep_backlog(&bus->account);
+    bus->partition->redis.outbox.server = evb_spool_server(bus->spool);
     if (error)
         return error;
     report(&restore, path);

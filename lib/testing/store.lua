@@ -467,8 +467,10 @@ end)
 command('AUTH', 1, function() return OK end)
 command('CLIENT', 1, function(verb) return string.upper(verb) == 'ID' and client.id or OK end)
 command('ROLE', 0, function() return {'master', 0, {}} end)
+-- The run id is constant, so that publishers do not refill a store that a test has reset.
 command('INFO', 0, function()
-  return '# Server\r\nredis_version:7.0.15\r\nredis_mode:standalone\r\n# Memory\r\nmaxmemory:0\r\n'
+  return '# Server\r\nredis_version:7.0.15\r\nredis_mode:standalone\r\nrun_id:' .. string.rep('1', 40) ..
+         '\r\n# Memory\r\nmaxmemory:0\r\n'
 end)
 command('WAIT', 2, function() return 0 end)
 command('MEMORY', 2, function(_, key)

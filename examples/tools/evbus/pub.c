@@ -631,7 +631,7 @@ static int finish(struct pub *pub, int status)
     if (status == CLI_OK && pub->publish_flags & EVBUS_FOLLOW_UP)
         count_lost_follow_ups(pub);
     report_rollback(pub);
-    /* As for a flush, a rollback is a failure only where failover.window applies. */
+    /* As for a flush, a rollback is a failure only with a failover window. */
     if (pub->rolled_back > 0 && evbus_flush(pub->bus, 0) == EVBUS_EREMOTE)
         pub->status = CLI_ERROR;
     evbus_close(pub->bus, 0);

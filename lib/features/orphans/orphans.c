@@ -18,6 +18,9 @@ enum { SEARCH_MS = 5000, POLL_MS = 50, WARN_EVERY_MS = 60000 };
 /* After a stall, every other process gets a search in which the file is unlocked. The random part
  * keeps two failing processes from passing the file back and forth. */
 enum { RETRY_MS = 2 * SEARCH_MS, RETRY_JITTER_MS = 30000 };
+/* A sender stays with a failover window long enough for expired events to leave it. The file keeps
+ * the others, which are checked again after half a window, or after a reconnect. */
+enum { WINDOW_POLLS = 1500 / POLL_MS };
 
 enum thread_state { THREAD_NONE, THREAD_RUNNING, THREAD_ENDED };
 enum request { REQUEST_NONE, REQUEST_SEARCH, REQUEST_STOP };
@@ -34,10 +37,13 @@ struct orphans {
 
     /* the thread only; the loop while there is none */
     int64_t warned_ms;
+    int64_t windows_at_ms;    /* monotonic: when the failover windows are checked again, */
+    int64_t windows_connects; /* unless `connects` exceeds this earlier */
 
     /* atomic */
     _Atomic enum thread_state thread_state;
     _Atomic int64_t events; /* the backlogs of the orphans */
+    _Atomic int64_t connects;
 
     /* under lock (a leaf) */
     pthread_mutex_t lock;
@@ -96,19 +102,21 @@ static void count_events(struct orphans *orphans)
     atomic_store(&orphans->events, events);
 }
 
-/* Other backlogs do not wait for this one's failover window. The file keeps it for a later pass. */
 static void await_sender(struct orphans *orphans, struct evb_sender *sender,
                          struct evb_directory_file *file)
 {
     int64_t in_other_files = atomic_load(&orphans->events) - file->backlog;
-    bool awaits_window = file->backlog == 0 || in_other_files == 0;
+    int polls = file->backlog == 0 ? WINDOW_POLLS : 0; /* other backlogs come first */
     do {
         pause_briefly(orphans);
         evb_sender_poll(sender);
         atomic_store(&orphans->events, in_other_files + sender->backlog);
     } while (may_send(orphans->bus) && (sender->state == EVB_SENDER_SENDING ||
-                                        (sender->state == EVB_SENDER_WINDOW && awaits_window)));
+                                        (sender->state == EVB_SENDER_WINDOW && polls-- > 0)));
 
+    int64_t window_ms = evb_config_number(orphans->bus->config, EVB_CFG_FAILOVER_WINDOW);
+    if (sender->state == EVB_SENDER_WINDOW && file->backlog == 0)
+        orphans->windows_at_ms = evb_clock_mono_ms() + window_ms / 2;
     if (sender->state != EVB_SENDER_STALLED)
         return;
     file->retry_at_ms = evb_clock_mono_ms() + RETRY_MS + (int64_t)evb_rand_below(RETRY_JITTER_MS);
@@ -146,6 +154,17 @@ static void send_files(struct orphans *orphans, enum evb_file_state state)
     }
 }
 
+static void check_windows(struct orphans *orphans)
+{
+    int64_t connects = atomic_load(&orphans->connects);
+    if (connects == orphans->windows_connects && evb_clock_mono_ms() < orphans->windows_at_ms)
+        return;
+
+    orphans->windows_connects = connects;
+    orphans->windows_at_ms = 0;
+    send_files(orphans, EVB_FILE_RESIDUE);
+}
+
 static void search(struct orphans *orphans)
 {
     struct evb_directory *directory = orphans->bus->directory;
@@ -155,7 +174,7 @@ static void search(struct orphans *orphans)
         evb_directory_reclaim(directory, i);
 
     send_files(orphans, EVB_FILE_BACKLOG);
-    send_files(orphans, EVB_FILE_RESIDUE);
+    check_windows(orphans);
     if (evb_bus_is_open(orphans->bus))
         count_events(orphans);
 }
@@ -234,6 +253,7 @@ static void start_timer(struct evb_job *job)
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     (void)away_us;
+    atomic_fetch_add(&orphans_of(part->bus)->connects, 1);
     if (part->bus->directory && may_send(part->bus))
         request_search(orphans_of(part->bus));
 }

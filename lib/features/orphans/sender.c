@@ -9,7 +9,7 @@
 #include "bus/operation.h"
 
 enum {
-    STALLED_MS = 30000, /* without progress, in addition to the failover window */
+    STALLED_MS = 30000, /* without progress */
     INTERRUPT_MS = 100, /* for closing with a backlog */
     CLOSE_MS = 1000     /* for closing without one, which may record dropped events in Redis */
 };
@@ -98,12 +98,10 @@ static enum evb_sender_state state_of(const struct evb_sender *sender)
 {
     const evbus *bus = sender->bus;
     bool has_sent = sender->backlog == 0 && evb_bus_is_ready(bus);
-    if (has_sent && evbus_stat(bus, "failover_events") == 0)
-        return EVB_SENDER_DONE;
-
-    int64_t patience_ms = STALLED_MS + evb_config_number(bus->config, EVB_CFG_FAILOVER_WINDOW);
-    if (evb_clock_mono_ms() - sender->progress_ms < patience_ms)
-        return has_sent ? EVB_SENDER_WINDOW : EVB_SENDER_SENDING;
+    if (has_sent)
+        return evbus_stat(bus, "failover_events") == 0 ? EVB_SENDER_DONE : EVB_SENDER_WINDOW;
+    if (evb_clock_mono_ms() - sender->progress_ms < STALLED_MS)
+        return EVB_SENDER_SENDING;
 
     char reason[EVB_REASON_TEXT];
     evb_bus_health(bus, reason);
@@ -136,7 +134,7 @@ int evb_sender_open(struct evb_sender *sender, struct evbus *owner, const char *
 
 void evb_sender_poll(struct evb_sender *sender)
 {
-    int64_t backlog = evbus_stat(sender->bus, "outbox_events");
+    int64_t backlog = evb_account_unconfirmed(&sender->bus->account);
     if (backlog != sender->backlog)
         sender->progress_ms = evb_clock_mono_ms();
     sender->backlog = backlog;
@@ -147,8 +145,9 @@ void evb_sender_poll(struct evb_sender *sender)
 
 void evb_sender_close(struct evb_sender *sender)
 {
+    bool has_sent = sender->state == EVB_SENDER_DONE || sender->state == EVB_SENDER_WINDOW;
     evb_bus_ref(sender->bus); /* its counters are final only when its loop has ended */
-    evbus_close(sender->bus, sender->state == EVB_SENDER_DONE ? CLOSE_MS : INTERRUPT_MS);
+    evbus_close(sender->bus, has_sent ? CLOSE_MS : INTERRUPT_MS);
     evbus_free(sender->bus);
 
     transfer_counters(sender);

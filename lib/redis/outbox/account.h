@@ -51,12 +51,14 @@ struct evb_account {
     _Atomic int64_t reserved; /* the share of `owed` that follow-ups have reserved (local/flow.h) */
     _Atomic int64_t follow_ups; /* events in `owed` that follow an input */
     _Atomic int64_t freed;      /* events and reports that have released their room */
+    /* Events of a window that Redis lacks. They were acknowledged once, and take no room from
+     * `owed`. Only the loop writes this. */
+    struct evb_room resent;
     struct evb_losses lost;
     struct evb_room backlog; /* replaces a limit that is lower: see evb_account_keep_backlog() */
 
     /* loop only */
     struct evb_node outboxes;
-    int outbox_count;
     int64_t taken_events, taken_bytes;   /* the part of `owed` that has left the loop's inbox */
     int64_t window_events, window_bytes; /* the sums of all failover windows */
     bool high;
@@ -68,6 +70,12 @@ void evb_account_init(struct evb_account *account, void (*water)(bool high, void
 /* The sum of `owed`, `reports` and `dropped`. */
 int64_t evb_account_events(const struct evb_account *account);
 int64_t evb_account_bytes(const struct evb_account *account);
+
+/* The events that a flush waits for. */
+static inline int64_t evb_account_unconfirmed(const struct evb_account *account)
+{
+    return atomic_load(&account->owed.events) + atomic_load(&account->resent.events);
+}
 
 /* Whether an event would fit now, as a follow-up of `flow` if that is not NULL; and the same for a
  * report, with a margin for other threads. */

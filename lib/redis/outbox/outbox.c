@@ -25,7 +25,6 @@ void evb_outbox_init(struct evb_outbox *outbox, struct evb_account *account,
     outbox->account = outbox->window.account = account;
     outbox->metrics = metrics;
     evb_list_push(&account->outboxes, &outbox->node);
-    account->outbox_count++;
     evb_list_init(&outbox->items);
     evb_outbox_reset_cursors(outbox);
     evb_tail_init(&outbox->tail);
@@ -64,6 +63,12 @@ void evb_outbox_drop(struct evb_outbox *outbox, struct evb_item *item)
     remove_item(outbox, item);
 }
 
+void evb_outbox_discard(struct evb_outbox *outbox, struct evb_item *item)
+{
+    note_discarded(outbox, item);
+    evb_outbox_drop(outbox, item);
+}
+
 /* While a master refuses writes, unstored events become older than the stored ones before them.
  * They leave first, or they would fill the window and displace those. */
 static struct evb_item *oldest_in_window(struct evb_outbox *outbox)
@@ -86,8 +91,7 @@ static void drop_expired(struct evb_outbox *outbox)
         struct evb_item *item = oldest_in_window(outbox);
         if (evb_window_age_ms(window, item) <= window->length_ms)
             break;
-        note_discarded(outbox, item);
-        evb_outbox_drop(outbox, item);
+        evb_outbox_discard(outbox, item);
     }
 }
 
@@ -101,26 +105,24 @@ static void displace_oldest(struct evb_outbox *outbox)
         window->trimmed_ms = window->replies.worked_ms;
     }
 
-    note_discarded(outbox, item);
-    evb_outbox_drop(outbox, item);
+    evb_outbox_discard(outbox, item);
 }
 
 enum unit { EVENTS, BYTES };
 
 /* Returns the outbox whose window must shrink, or NULL. `backlog` is the room in use outside
- * the windows. A window may exceed an equal share of the limit only while a quarter stays free: a
- * window that is being resent cannot give its room to new events. */
+ * the windows. */
 static inline struct evb_outbox *find_excess(struct evb_account *account, enum unit unit,
                                              int64_t backlog)
 {
     int64_t limit = unit == EVENTS ? account->max_events : account->max_bytes;
     int64_t room =
         limit - backlog - (unit == EVENTS ? account->window_events : account->window_bytes);
-    if (room >= limit / 4)
+    if (room >= 0)
         return NULL;
 
     struct evb_outbox *largest = NULL;
-    int64_t threshold = room < 0 ? 0 : limit / account->outbox_count;
+    int64_t threshold = 0;
     EVB_LIST_EACH(&account->outboxes, node) {
         struct evb_outbox *each = evb_container(node, struct evb_outbox, node);
         int64_t size = atomic_load(unit == EVENTS ? &each->window.events : &each->window.bytes);
@@ -134,7 +136,8 @@ static inline struct evb_outbox *find_excess(struct evb_account *account, enum u
 
 static void fit_windows(struct evb_account *account)
 {
-    int64_t events = evb_account_events(account), bytes = evb_account_bytes(account);
+    int64_t events = evb_account_events(account) + atomic_load(&account->resent.events);
+    int64_t bytes = evb_account_bytes(account) + atomic_load(&account->resent.bytes);
     struct evb_outbox *outbox;
     while ((outbox = find_excess(account, EVENTS, events)))
         displace_oldest(outbox);
@@ -175,6 +178,10 @@ void evb_outbox_save_window(struct evb_outbox *outbox)
         oldest = place < oldest ? place : oldest;
     }
     evb_spool_start_window(outbox->spool, oldest);
+
+    /* Until the resent events are stored, a missing mark does not mean a flush. */
+    bool resends = atomic_load(&outbox->account->resent.events) > 0;
+    evb_spool_set_server(outbox->spool, resends ? 0 : outbox->server);
 }
 
 /* ---- outcomes ---- */
@@ -264,6 +271,10 @@ static void settle_account(struct evb_outbox *outbox)
 
 static void release(struct evb_outbox *outbox, const struct evb_item *item)
 {
+    if (item->again) {
+        evb_outbox_count_resent(outbox, item, -1);
+        return;
+    }
     evb_outbox_count_taken(outbox, item, -1);
     outbox->freed_events += evb_item_events(item);
     outbox->freed_bytes += item->size;

@@ -82,9 +82,7 @@ static void requeue(struct evb_outbox *outbox, struct evb_item *item)
     item->state = EVB_ITEM_QUEUED;
     item->sent = EVB_ITEM_IN_DOUBT;
     item->again = true;
-    evb_outbox_count_taken(outbox, item, 1);
-    for (uint32_t i = 0; i < evb_item_events(item); i++)
-        evb_account_admit_promised(outbox->account, i ? 0 : item->size, true);
+    evb_outbox_count_resent(outbox, item, 1);
 }
 
 int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved)
@@ -106,6 +104,42 @@ int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved)
     outbox->checked = true;
     evb_outbox_reset_cursors(outbox);
     return lacking;
+}
+
+static void forget_stored(struct evb_outbox *outbox, struct evb_item *item)
+{
+    if (!item->scripted || !evb_item_is_in_window(item))
+        return;
+    if (outbox->spool)
+        evb_spool_forget(outbox->spool, item);
+    evb_outbox_discard(outbox, item);
+}
+
+void evb_outbox_forget_unchecked(struct evb_outbox *outbox)
+{
+    EVB_LIST_EACH(&outbox->items, node) {
+        struct evb_item *item = evb_item_of(node);
+        if (item->state == EVB_ITEM_UNCHECKED && evb_outbox_speaks_for(outbox, item))
+            forget_stored(outbox, item);
+    }
+}
+
+void evb_outbox_forget_flushed(struct evb_outbox *outbox, uint64_t seq)
+{
+    EVB_LIST_EACH(&outbox->items, node) {
+        struct evb_item *item = evb_item_of(node);
+        if (item->past || evb_item_last_seq(item) <= seq)
+            forget_stored(outbox, item);
+    }
+}
+
+void evb_outbox_forget_unstored(struct evb_outbox *outbox, int64_t started_ms)
+{
+    EVB_LIST_EACH(&outbox->items, node) {
+        struct evb_item *item = evb_item_of(node);
+        if (item->state == EVB_ITEM_UNCHECKED && !item->scripted && item->accepted_ms < started_ms)
+            evb_outbox_drop(outbox, item);
+    }
 }
 
 /* How many discarded numbers above `after` no report has covered. */

@@ -68,5 +68,8 @@ void evb_spool_forget(struct evb_spool *spool, const struct evb_item *item);
 uint64_t evb_spool_place(const struct evb_spool *spool, const struct evb_item *item);
 /* Records before this logical offset have left the window. */
 void evb_spool_start_window(struct evb_spool *spool, uint64_t place);
+/* The run of Redis that has all events of the window; 0: unknown. Loop only. */
+uint64_t evb_spool_server(const struct evb_spool *spool);
+void evb_spool_set_server(struct evb_spool *spool, uint64_t server);
 
 #endif

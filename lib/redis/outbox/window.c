@@ -16,6 +16,24 @@ static void advance(struct evb_window_clock *clock, int64_t now_ms)
     clock->heard_ms = now_ms;
 }
 
+static void count_idle_time(struct evb_window *window, struct evb_window_clock *clock, bool works)
+{
+    bool was_steady = clock->is_steady;
+    clock->is_steady = works && evb_clock_rough_ms() - window->beat_ms <= SILENT_MS;
+    if (!was_steady || !clock->is_steady || clock->heard_ms >= window->beat_ms)
+        return;
+
+    clock->worked_ms += evb_min(window->beat_ms - clock->heard_ms, window->idle_ms);
+    clock->heard_ms = window->beat_ms;
+}
+
+/* Only the loop writes, so the addition need not be atomic. */
+static inline void add(_Atomic int64_t *sum, int64_t amount)
+{
+    atomic_store_explicit(sum, atomic_load_explicit(sum, memory_order_relaxed) + amount,
+                          memory_order_release);
+}
+
 static int64_t time_ms(const struct evb_window *window, const struct evb_item *item)
 {
     return item->scripted ? window->writes.worked_ms : window->replies.worked_ms;
@@ -26,8 +44,8 @@ static inline void count_item(struct evb_window *window, const struct evb_item *
     int64_t events = sign * evb_item_events(item), bytes = sign * (int64_t)item->size;
     if (item->scripted && !item->transient)
         window->stored += events;
-    atomic_fetch_add(&window->events, events);
-    atomic_fetch_add(&window->bytes, bytes);
+    add(&window->events, events);
+    add(&window->bytes, bytes);
     window->account->window_events += events;
     window->account->window_bytes += bytes;
 }
@@ -43,6 +61,33 @@ void evb_window_hear_write(struct evb_window *window)
 {
     evb_window_hear(window);
     advance(&window->writes, window->replies.heard_ms);
+}
+
+void evb_window_connect(struct evb_window *window)
+{
+    window->replies.is_steady = window->writes.is_steady = false;
+}
+
+void evb_window_send_beat(struct evb_window *window, int64_t interval_ms)
+{
+    window->beat_ms = evb_clock_rough_ms();
+    window->idle_ms = interval_ms;
+}
+
+void evb_window_hear_beat(struct evb_window *window, bool works)
+{
+    count_idle_time(window, &window->replies, works);
+    if (window->stored == 0)
+        count_idle_time(window, &window->writes, works);
+    if (works)
+        evb_window_hear(window);
+}
+
+void evb_window_hear_trial(struct evb_window *window, bool works)
+{
+    count_idle_time(window, &window->writes, works);
+    if (works)
+        evb_window_hear_write(window);
 }
 
 int64_t evb_window_age_ms(const struct evb_window *window, const struct evb_item *item)

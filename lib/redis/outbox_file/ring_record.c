@@ -100,6 +100,8 @@ enum evb_header_kind evb_header_read(const char *bytes, size_t length,
     *header = (struct evb_ring_header){.version = version, .room = stored.room};
     if (length >= EVB_HEADER_WINDOW + sizeof header->window)
         memcpy(&header->window, bytes + EVB_HEADER_WINDOW, sizeof header->window);
+    if (length >= EVB_HEADER_SERVER + sizeof header->server)
+        memcpy(&header->server, bytes + EVB_HEADER_SERVER, sizeof header->server);
     if (stored.sum != header_sum(&stored) || stored.tail > PLACE_MAX ||
         stored.tail % EVB_RECORD_ALIGN || stored.skipped > PLACE_MAX)
         return EVB_HEADER_OK;

@@ -15,6 +15,7 @@ enum {
     EVB_RING_START = 4096,  /* offset of the ring in the file */
     EVB_HEADER_BYTES = 64,  /* bytes of the header that are in use */
     EVB_HEADER_WINDOW = 64, /* offset of `window` (64 bits), which is written by itself */
+    EVB_HEADER_SERVER = 72, /* offset of `server`, likewise */
     EVB_RECORD_ALIGN = 64,  /* also the size of the smallest record */
     EVB_RECORD_STATE = 4    /* offset of the state (32 bits) in a record */
 };
@@ -36,6 +37,7 @@ struct evb_ring_header {
     uint64_t skipped; /* logical offset of the last skip over a pending record; 0: none */
 
     uint64_t window; /* acknowledged records from this offset on are in the failover window */
+    uint64_t server; /* the first 16 digits of the run_id of a Redis that has them all; or 0 */
 };
 
 enum evb_header_kind { EVB_HEADER_OK, EVB_HEADER_FOREIGN, EVB_HEADER_NEWER, EVB_HEADER_DAMAGED };

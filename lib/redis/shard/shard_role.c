@@ -16,9 +16,11 @@
 #include "base/clock.h"
 #include <evbus.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { ROLE_LASTS_MS = 250 }; /* a plain PUBLISH relies on a check that is no older */
+enum { NOTICE_MS = 100 };     /* a burst of flush notices causes one heartbeat */
 
 static bool is_cluster_node(const struct evb_redis *redis)
 {
@@ -136,6 +138,12 @@ bool evb_redis_take_tracking(struct evb_redis *redis, const struct evb_reply *re
     /* The channel is __redis__:invalidate, or __redict__:invalidat (sic) with Redict 7.3. */
     if (!evb_reply_fits(reply, "[$$_]") || !strstr(reply->item[1]->text, "__:invalid"))
         return false;
+    if (redis->outbox.window.stored > 0 && evb_redis_state(redis) == EVB_REDIS_READY) {
+        /* The notice names no database. A barrier shows whether it was this bus's. */
+        redis->flush.seq = atomic_load(&redis->outbox.discarded.answered);
+        redis->heart.wants_time = true;
+        evb_timer_within(&redis->timer, NOTICE_MS);
+    }
     if (ask_role(redis))
         evb_link_pause(&redis->subscriber.link);
     return true;
@@ -143,22 +151,37 @@ bool evb_redis_take_tracking(struct evb_redis *redis, const struct evb_reply *re
 
 /* ---- telling servers apart ---- */
 
+/* Redis subtracts whole seconds, so the uptime can be up to a second longer. */
+static int64_t read_start_ms(const char *info)
+{
+    static const char name[] = "\nuptime_in_seconds:";
+    const char *field = strstr(info, name);
+    int64_t seconds = field ? strtoll(field + sizeof name - 1, NULL, 10) : -1;
+    if (seconds < 0 || seconds > INT32_MAX)
+        return INT64_MIN;
+    return evb_clock_rough_ms() - (seconds + 1) * 1000;
+}
+
 static void on_info(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
     const char *id = evb_reply_fits(reply, "$") ? strstr(reply->text, "\nrun_id:") : NULL;
-    if (id)
+    if (id) {
         snprintf(redis->role.id, sizeof redis->role.id, "%s", id + sizeof "\nrun_id:" - 1);
-    else if (evb_reply_is_error(reply, EVB_ERROR_DENIED))
+        redis->role.started_ms = read_start_ms(reply->text);
+    } else if (evb_reply_is_error(reply, EVB_ERROR_DENIED)) {
         evb_log(redis->log, EVBUS_LOG_INFO,
                 "redis: INFO is refused (+info); without it, failover.window resends events "
-                "without history only if the bus has seen the server become a replica");
+                "without history only if the bus has seen the server become a replica, and "
+                "can take a flush for a restart");
+    }
 }
 
 void evb_redis_identify(struct evb_redis *redis)
 {
     static const char *const words[] = {"INFO", "server", NULL};
-    redis->role.id[0] = '\0';
+    redis->role.id[0] = redis->flush.epoch[0] = '\0';
+    redis->flush.seq = UINT64_MAX;
     evb_outbox_confirm_master(&redis->outbox);
     if (redis->outbox.window.length_ms > 0 && has_one_address(redis))
         evb_asks_send(&redis->asks, words, on_info, redis);
@@ -182,10 +205,28 @@ bool evb_redis_has_moved(const struct evb_redis *redis)
     return redis->role.demoted || strcmp(server, redis->served) != 0;
 }
 
+/* A run_id is random, so its first 64 bits suffice. 0: unknown. */
+static uint64_t server_run(const struct evb_redis *redis)
+{
+    char digits[17];
+    snprintf(digits, sizeof digits, "%.16s", redis->role.id);
+    return strtoull(digits, NULL, 16);
+}
+
+bool evb_redis_has_kept_running(const struct evb_redis *redis)
+{
+    uint64_t last = redis->outbox.server;
+    return last != 0 && last == server_run(redis) && !redis->role.demoted;
+}
+
 void evb_redis_adopt_server(struct evb_redis *redis)
 {
     if (redis->served[0] && evb_redis_has_moved(redis))
         redis->stream.moved_ms = redis->stream.facts.server_ms;
     show_server(redis, redis->served, sizeof redis->served);
     redis->role.demoted = false;
+
+    redis->outbox.server = server_run(redis);
+    evb_window_connect(&redis->outbox.window);
+    evb_outbox_save_window(&redis->outbox);
 }

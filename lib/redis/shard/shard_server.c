@@ -25,13 +25,19 @@ static uint64_t read_mark(const struct evb_reply *reply)
     return evb_reply_fits(reply, "$") ? strtoull(reply->text, NULL, 10) : 0;
 }
 
+/* A server that has kept running loses a mark only if that is deleted on purpose, or evicted. */
+static void forget_needless(struct evb_redis *redis, const struct evb_reply *mark)
+{
+    if (evb_reply_fits(mark, "_") && evb_redis_has_kept_running(redis))
+        evb_outbox_forget_unchecked(&redis->outbox);
+    if (redis->role.id[0] && evb_redis_has_moved(redis))
+        evb_outbox_forget_unstored(&redis->outbox, redis->role.started_ms);
+}
+
 /* A publisher's mark: the number of its last event that the server has (append.lua). After an error
  * all its events are resent, and the script skips the duplicates. */
-static void on_mark(const struct evb_reply *reply, void *user)
+static void resend_lacking(struct evb_redis *redis, const struct evb_reply *reply)
 {
-    struct evb_redis *redis = user;
-    if (!reply)
-        return;
     int64_t events = evb_outbox_check(&redis->outbox, read_mark(reply), evb_redis_has_moved(redis));
     if (events > 0)
         evb_log(redis->log, EVBUS_LOG_INFO,
@@ -41,16 +47,26 @@ static void on_mark(const struct evb_reply *reply, void *user)
     redis->proceed(redis, 0, NULL);
 }
 
+static void on_mark(const struct evb_reply *reply, void *user)
+{
+    struct evb_redis *redis = user;
+    if (!reply)
+        return;
+    forget_needless(redis, reply);
+    resend_lacking(redis, reply);
+}
+
 static void on_own_mark(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
     if (!reply)
         return;
+    forget_needless(redis, reply);
     redis->outbox.discarded.unchecked = false;
     if (reply->kind != EVB_REPLY_ERROR)
         evb_outbox_check_discarded(&redis->outbox, read_mark(reply),
                                    evb_clock_mono_ms() - redis->stream.appended_ms);
-    on_mark(reply, redis);
+    resend_lacking(redis, reply);
 }
 
 bool evb_redis_restore(struct evb_redis *redis)
@@ -71,12 +87,27 @@ bool evb_redis_restore(struct evb_redis *redis)
     return false;
 }
 
+/* Without a notice, the time of the flush is unknown, and the whole window is forgotten. */
+void evb_redis_check_flush(struct evb_redis *redis)
+{
+    const char *epoch = redis->stream.facts.epoch;
+    if (redis->flush.epoch[0] && strcmp(epoch, redis->flush.epoch) != 0 &&
+        evb_redis_state(redis) == EVB_REDIS_READY)
+        evb_outbox_forget_flushed(&redis->outbox, redis->flush.seq);
+
+    memcpy(redis->flush.epoch, epoch, sizeof redis->flush.epoch);
+    if (!redis->heart.wants_time) /* else a notice has come since this barrier was sent */
+        redis->flush.seq = UINT64_MAX;
+}
+
 /* A bus that may not write cannot find out, and must not keep its events for ever. */
 static void on_trial_write(const struct evb_reply *reply, void *user)
 {
     struct evb_redis *redis = user;
-    if (reply && (reply->kind != EVB_REPLY_ERROR || evb_reply_is_error(reply, EVB_ERROR_DENIED)))
-        evb_window_hear_write(&redis->outbox.window);
+    if (!reply)
+        return;
+    evb_window_hear_trial(&redis->outbox.window, reply->kind != EVB_REPLY_ERROR ||
+                                                     evb_reply_is_error(reply, EVB_ERROR_DENIED));
 }
 
 /* Every publisher of stored events may use SET. The key does not exist, so nothing changes. */

@@ -272,12 +272,12 @@ START_TEST(fsync_is_compared_with_the_failover_window)
     static const struct {
         const char *policy, *settings[2], *remedy; /* remedy NULL: no hint */
     } cases[] = {
-        {"everysec", {"publish.resend=yes"}, "failover.window=30s in"},
-        {"everysec", {"failover.window=0"}, "failover.window=30s in"},
-        {"everysec", {"failover.window=30s", "publish.resend=no"}, "publish.resend=yes"},
+        {"everysec", {"publish.resend=yes"}, NULL},
+        {"everysec", {"failover.window=0"}, "defaults of failover.window"},
+        {"everysec", {"failover.window=30s", "publish.resend=no"}, "and publish.resend"},
         {"everysec", {"failover.window=3s"}, NULL},
-        {"no", {"failover.window=3s"}, "failover.window=30s in"},
-        {"no", {"failover.window=1m"}, NULL},
+        {"no", {"failover.window=3s"}, "defaults of failover.window"},
+        {"no", {"publish.resend=yes"}, NULL},
         {"always", {"publish.resend=no"}, NULL},
     };
     struct server *server = server_start("appendonly yes");
@@ -302,7 +302,7 @@ START_TEST(nothing_wrong)
     struct server *server = server_plan(true, "appendonly yes");
     server_run(server);
     const char *url = text_of("redis://127.0.0.1:%d", server->port);
-    struct program *program = RUN(0, "-u", url, "-X", "failover.window=30s");
+    struct program *program = RUN(0, "-u", url);
     ck_assert_ptr_null(strstr(program->out, " warning "));
     ck_assert_ptr_null(strstr(program->out, " hint "));
     expect_line(program, "server", "ok", "", "");
@@ -639,7 +639,7 @@ START_TEST(odd_servers)
 }
 END_TEST
 
-/* Like a hosted server, it has CLIENT TRACKING without REDIRECT, and hides its replicas. */
+/* Like a hosted server, it has CLIENT TRACKING without REDIRECT. */
 START_TEST(hosted_server_refuses_forms_and_hides_facts)
 {
     struct rude *rude = rude_start();
@@ -650,7 +650,6 @@ START_TEST(hosted_server_refuses_forms_and_hides_facts)
     rude_answer(rude, "XTRIM", "-ERR not supported\r\n", 0);
     struct program *program = RUN(ANY, "-p", port);
     expect_line(program, "tracking", "warning", "refuses CLIENT TRACKING ON REDIRECT", "Close");
-    expect_line(program, "failover", "hint", "could not be checked", "failover.window=30s");
     expect_line(program, "commands", "hint", "xtrim could not be checked", "evbus_acl(7)");
     program_free(program);
     rude_free(rude);

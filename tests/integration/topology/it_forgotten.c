@@ -43,7 +43,7 @@ static void end(void)
     server_free(server);
 }
 
-/* With a failover window, the outbox holds the last ten events. */
+/* The failover window holds the last ten events. */
 static void open_publisher(const char *key, const char *value)
 {
     bus = server_bus(server, "reconnect.max.retries", "0", "outbox.events", "10", key, value, NULL);
@@ -121,20 +121,33 @@ START_TEST(rollback_is_counted_once)
     save();
     publish(20, delay_ms);
     restart();
-    ck_assert_int_eq(evbus_stat(bus, "rolled_back"), 20);
-    ck_assert_int_eq(flush(), 0); /* no failover window applies */
+    ck_assert_int_eq(evbus_stat(bus, "rolled_back"), 10);
+    ck_assert_int_eq(flush(), EVBUS_EREMOTE);
     restart();
+    ck_assert_int_eq(flush(), 0);
     ck_assert_int_eq(log_count("Redis has lost up to"), 1);
     publish(3, delay_ms);
     restart();
-    ck_assert_int_eq(evbus_stat(bus, "rolled_back"), 23);
+    ck_assert_int_eq(evbus_stat(bus, "rolled_back"), 13);
     ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+}
+END_TEST
+
+START_TEST(rollback_fails_no_flush_without_a_window)
+{
+    open_publisher("failover.window", "0");
+    publish(5, 0);
+    save();
+    publish(20, 0);
+    restart();
+    ck_assert_int_eq(evbus_stat(bus, "rolled_back"), 20);
+    ck_assert_int_eq(flush(), 0);
 }
 END_TEST
 
 START_TEST(rollback_beyond_the_window_fails_one_flush)
 {
-    open_publisher("failover.window", "60s");
+    open_publisher(NULL, NULL);
     publish(5, 0);
     save();
     publish(4, 0);
@@ -151,7 +164,7 @@ END_TEST
 
 START_TEST(flushed_events_fail_no_later_flush)
 {
-    open_publisher("failover.window", "60s");
+    open_publisher(NULL, NULL);
     publish(5, 0);
     save();
     publish(30, 0);
@@ -164,7 +177,7 @@ END_TEST
 
 START_TEST(a_flush_that_timed_out_covers_nothing)
 {
-    open_publisher("failover.window", "60s");
+    open_publisher(NULL, NULL);
     publish(5, 0);
     save();
     publish(30, 0);
@@ -180,7 +193,7 @@ END_TEST
 
 START_TEST(nothing_is_reported_without_a_loss)
 {
-    open_publisher("failover.window", "60s");
+    open_publisher(NULL, NULL);
     publish(30, 0);
     disconnect();
     reconnect();
@@ -330,7 +343,7 @@ START_TEST(a_rollback_reaches_standard_error)
 {
     static const char lower_mark[] = "redis.call('SET', redis.call('KEYS', '*:mark:*')[1], 1)";
     struct program *program =
-        program_start(NULL, (char *[]){self, "program", server->url, "", NULL});
+        program_start(NULL, (char *[]){self, "program", server->url, "failover.window=0", NULL});
     program_expect_out(program, "flushed");
     ck_assert_int_eq(server_command(server, "EVAL %s 0", lower_mark), 0);
     server_command(server, "CLIENT KILL TYPE pubsub");
@@ -366,6 +379,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("forgotten");
     suite_use_fixture(begin, end);
     suite_add_loop(suite, NULL, rollback_is_counted_once, 120, KINDS);
+    suite_add(suite, NULL, rollback_fails_no_flush_without_a_window, 120);
     suite_add(suite, NULL, rollback_beyond_the_window_fails_one_flush, 120);
     suite_add(suite, NULL, flushed_events_fail_no_later_flush, 120);
     suite_add(suite, NULL, a_flush_that_timed_out_covers_nothing, 120);

@@ -203,7 +203,7 @@ END_TEST
 START_TEST(unstored_events_before_a_demotion_are_reported)
 {
     static struct matches gaps = {.text = "\"dropped\""};
-    evbus *publisher = open_bus(NULL, NULL);
+    evbus *publisher = open_bus("failover.window", "0");
     promote();
     evbus *bus = open_bus("redis.ping.interval", "50ms");
     bus_subscribe(bus, "evbus.gap", NULL, count_gap, &gaps);

@@ -20,6 +20,8 @@ enum { SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, WEEKEND = 64 * H
 enum {
     HISTORY_TTL = HOUR,
     GROUP_TTL = 24 * HOUR,
+    FAILOVER_WINDOW = MINUTE,
+    HEARTBEAT = 5 * SECOND,
     LEASE_TTL = 10 * SECOND,
     BACKOFF_MAX = 2 * SECOND,
     FIVE_RETRIES = (1 + 2 + 4 + 8 + 16) * SECOND,
@@ -354,6 +356,41 @@ START_TEST(outage_keeps_or_reports_events)
 }
 END_TEST
 
+/* Only heartbeats age the window of an idle publisher. */
+START_TEST(acknowledged_events_are_kept_for_the_failover_window)
+{
+    profile = &profiles[_i];
+    publisher = open_bus();
+    advance(2 * HEARTBEAT);
+    bus_publish(publisher, "plain.job", "0");
+    int64_t published_ms = wall_ms();
+    advance(1);
+    while (evbus_stat(publisher, "failover_events") == 1) {
+        ck_assert_int_lt(wall_ms() - published_ms, 2 * FAILOVER_WINDOW);
+        advance(HEARTBEAT);
+    }
+    ck_assert_int_ge(wall_ms() - published_ms, FAILOVER_WINDOW);
+    bus_end(publisher);
+    ck_assert_int_eq(evbus_memory_reset(URL), 0);
+}
+END_TEST
+
+START_TEST(failover_window_does_not_refill_a_reset_store)
+{
+    profile = &profiles[_i];
+    publisher = open_bus();
+    bus_publish(publisher, "plain.job", "0");
+    advance(SECOND);
+    ck_assert_int_eq(evbus_stat(publisher, "failover_events"), 1);
+    ck_assert_int_eq(evbus_memory_reset(URL), 0);
+    advance(HEARTBEAT + BACKOFF_MAX);
+    ck_assert_int_eq(evbus_stat(publisher, "connects"), 2);
+    ck_assert_int_eq(evbus_stat(publisher, "resent"), 0);
+    bus_end(publisher);
+    ck_assert_int_eq(evbus_memory_reset(URL), 0);
+}
+END_TEST
+
 static void add(Suite *suite, const char *name, int from, int to)
 {
     TCase *tcase = tcase_create(name);
@@ -366,6 +403,8 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("the defaults");
     add(suite, "minute", 0, SAMPLES);
+    suite_add_loop(suite, NULL, acknowledged_events_are_kept_for_the_failover_window, 60, PROFILES);
+    suite_add_loop(suite, NULL, failover_window_does_not_refill_a_reset_store, 60, PROFILES);
     if (suite_sanitized())
         suite_add_skipped(suite, "limits", "hours of simulated time are slow under a sanitizer");
     else

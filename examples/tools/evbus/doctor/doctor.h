@@ -59,7 +59,6 @@ struct doctor {
     char tls_variable[DOCTOR_VARIABLE], sentinel_variable[DOCTOR_VARIABLE];
     char tls_remedy[DOCTOR_VARIABLE + 64]; /* how to turn TLS off */
     char user_override[DOCTOR_VARIABLE];   /* the source of a URL that outranks a file's user */
-    bool has_window;                       /* failover.window is set explicitly */
     struct doctor_record records[DOCTOR_LIMITS];
 
     /* the server that is being checked */

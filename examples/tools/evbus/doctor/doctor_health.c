@@ -242,12 +242,10 @@ static void check_loading(struct doctor *doctor)
                    doctor->user);
 }
 
-/* With a single address, failover.window applies only if it is set. */
 static int64_t resend_window_ms(const struct doctor *doctor)
 {
     int64_t ms = 0;
-    bool applies = doctor->has_window || doctor_discovers(doctor);
-    if (applies && doctor_is_on(doctor, "publish.resend"))
+    if (doctor_is_on(doctor, "publish.resend"))
         cli_duration(doctor_text(doctor, "failover.window"), 0, INT32_MAX, &ms);
     return ms;
 }
@@ -266,10 +264,9 @@ static void check_fsync(struct doctor *doctor)
         return;
     doctor_say(doctor, "fsync", DOCTOR_HINT,
                "%s appendfsync is %s, a crash can lose about %d s of acknowledged events, and "
-               "these settings would not resend them all\nSet failover.window=30s%s in the "
-               "publishers, or 'appendfsync always' in redis.conf",
-               is_known ? "because" : "if", policy, seconds,
-               doctor_is_on(doctor, "publish.resend") ? "" : " and publish.resend=yes");
+               "these settings would not resend them all\nKeep the publishers' defaults of "
+               "failover.window and publish.resend, or set 'appendfsync always' in redis.conf",
+               is_known ? "because" : "if", policy, seconds);
 }
 
 static void check_persistence(struct doctor *doctor)

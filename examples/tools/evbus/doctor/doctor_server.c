@@ -158,37 +158,6 @@ static void check_role(struct doctor *doctor)
 
 /* ---- failovers ---- */
 
-/* Without INFO, from ROLE: {"master", offset, {replica...}}. -1: unknown. */
-static int count_replicas(struct doctor *doctor)
-{
-    char text[16];
-    if (doctor_info(doctor, "connected_slaves", text, sizeof text))
-        return atoi(text);
-    redisReply *reply = WIRE_ASK(&doctor->wire, "ROLE");
-    int count = reply && reply->elements > 2 ? (int)reply->element[2]->elements : -1;
-    freeReplyObject(reply);
-    return count;
-}
-
-#define SET_WINDOW /* the value of evbus_scaling(7) */                                             \
-    "failover.window=30s in the publishers, so that they resend what the new master lacks"
-
-/* With a single address, failover.window applies only if it is set. */
-static void check_window(struct doctor *doctor)
-{
-    if (doctor->has_window || !doctor_is_on(doctor, "publish.resend"))
-        return;
-    int replicas = count_replicas(doctor);
-    if (replicas > 0)
-        doctor_say(doctor, "failover", DOCTOR_WARNING,
-                   "this master has replicas, and a failover behind its address can lose "
-                   "acknowledged events\nSet " SET_WINDOW);
-    else if (replicas < 0 && doctor->wire.fd >= 0)
-        doctor_say(doctor, "failover", DOCTOR_HINT,
-                   "could not be checked: neither INFO nor ROLE shows whether this server has "
-                   "replicas\nIf it can fail over, set " SET_WINDOW);
-}
-
 /* Some servers have CLIENT TRACKING but not its REDIRECT option, which ACL DRYRUN does not show.
  * doctor_rights() reports a missing permission. */
 static void check_tracking(struct doctor *doctor)
@@ -217,7 +186,6 @@ static void check_failover(struct doctor *doctor)
 {
     if (doctor_discovers(doctor) || (doctor->role[0] && strcmp(doctor->role, "master") != 0))
         return;
-    check_window(doctor);
     check_tracking(doctor);
 }
 

@@ -48,7 +48,7 @@ END_TEST
 
 /* ---- the failover windows of twelve partitions; each test runs with both limits ---- */
 
-enum { PARTITIONS = 12, LIMIT = 120, SHARE = LIMIT / PARTITIONS, MOST = LIMIT * 3 / 4 };
+enum { PARTITIONS = 12, LIMIT = 120, SHARE = LIMIT / PARTITIONS };
 enum { SIZE = 100, WINDOW_MS = 60000 };
 
 static struct evb_outbox others[PARTITIONS - 1];
@@ -103,12 +103,12 @@ static int64_t in_window(const struct evb_outbox *of)
     return atomic_load(&of->window.events);
 }
 
-START_TEST(a_busy_window_uses_most_of_the_outbox)
+START_TEST(a_busy_window_uses_the_whole_outbox)
 {
     open_partitions(_i);
     add_acknowledged(busy, 2 * LIMIT);
-    ck_assert_int_eq(in_window(busy), MOST);
-    ck_assert_int_eq(atomic_load(&busy->window.held_ms), MOST);
+    ck_assert_int_eq(in_window(busy), LIMIT);
+    ck_assert_int_eq(atomic_load(&busy->window.held_ms), LIMIT);
     close_partitions();
 }
 END_TEST
@@ -123,7 +123,7 @@ START_TEST(the_largest_window_yields_first)
 
     ck_assert_int_eq(in_window(quiet), 2 * SHARE);
     ck_assert_int_eq(in_window(&others[2]), 2 * SHARE);
-    ck_assert_int_eq(in_window(busy), MOST - 4 * SHARE);
+    ck_assert_int_eq(in_window(busy), LIMIT - 4 * SHARE);
     close_partitions();
 }
 END_TEST
@@ -155,16 +155,17 @@ START_TEST(a_window_yields_to_another_partitions_backlog)
 }
 END_TEST
 
-START_TEST(a_resent_window_leaves_room_for_new_events_and_quiet_windows)
+START_TEST(a_resent_window_takes_no_room_from_new_events)
 {
     open_partitions(_i);
     add_acknowledged(quiet, SHARE);
     add_acknowledged(busy, LIMIT);
     evb_outbox_link_lost(busy);
-    ck_assert_int_eq(evb_outbox_check(busy, 0, true), MOST - SHARE);
+    ck_assert_int_eq(evb_outbox_check(busy, 0, true), LIMIT - SHARE);
 
-    add_backlog(&outbox, LIMIT - MOST);
-    ck_assert_int_eq(in_window(quiet), SHARE);
+    add_backlog(&outbox, LIMIT);
+    ck_assert_int_eq(evb_outbox_admit(&outbox, SIZE), EVB_ADMIT_REFUSE);
+    ck_assert_int_eq(in_window(quiet), 0);
     close_partitions();
 }
 END_TEST
@@ -175,7 +176,7 @@ START_TEST(the_loss_of_displaced_events_is_reported)
     open_partitions(_i);
     busy->log = &silent;
 
-    add_acknowledged(busy, MOST);
+    add_acknowledged(busy, LIMIT);
     add_backlog(quiet, 5);
     evb_outbox_link_lost(busy);
     evb_outbox_check_discarded(busy, 2, 0); /* the new master has only the first two events */
@@ -191,11 +192,11 @@ int main(void)
     tcase_add_checked_fixture(tests, setup, NULL);
     tcase_add_test(tests, drops_the_oldest_of_all);
     tcase_add_test(tests, refuses_for_all);
-    tcase_add_loop_test(tests, a_busy_window_uses_most_of_the_outbox, 0, 2);
+    tcase_add_loop_test(tests, a_busy_window_uses_the_whole_outbox, 0, 2);
     tcase_add_loop_test(tests, the_largest_window_yields_first, 0, 2);
     tcase_add_loop_test(tests, equal_windows_use_the_whole_outbox, 0, 2);
     tcase_add_loop_test(tests, a_window_yields_to_another_partitions_backlog, 0, 2);
-    tcase_add_loop_test(tests, a_resent_window_leaves_room_for_new_events_and_quiet_windows, 0, 2);
+    tcase_add_loop_test(tests, a_resent_window_takes_no_room_from_new_events, 0, 2);
     tcase_add_loop_test(tests, the_loss_of_displaced_events_is_reported, 0, 2);
     suite_add_tcase(suite, tests);
     return run(suite);

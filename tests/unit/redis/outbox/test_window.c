@@ -38,7 +38,7 @@ START_TEST(what_the_server_lacks)
     outbox.history = true;
     reconnect(3, false);
     ck_assert_int_eq(atomic_load(&outbox.window.events), 3); /* its replicas may lack them */
-    ck_assert_int_eq(atomic_load(&account.owed.events), 2);
+    ck_assert_int_eq(atomic_load(&account.resent.events), 2);
     struct evb_item *items[EVB_CALL_EVENTS];
     ck_assert_uint_eq(evb_outbox_next(&outbox, items, EVB_CALL_EVENTS), 2);
     ck_assert_uint_eq(items[0]->seq, 4); /* with their numbers */
@@ -55,7 +55,7 @@ START_TEST(expired_mark_causes_no_resend)
     be_scripted(true);
     now_ms += INT64_C(24) * 3600 * 1000;
     reconnect(_i, true);
-    ck_assert_int_eq(atomic_load(&account.owed.events), _i ? 4 : 0);
+    ck_assert_int_eq(atomic_load(&account.resent.events), _i ? 4 : 0);
     ck_assert_int_eq(atomic_load(&outbox.window.events), _i);
     end("");
 }
@@ -83,7 +83,7 @@ START_TEST(without_history)
 {
     acknowledge(3);
     reconnect(0, false); /* the same server */
-    ck_assert_int_eq(atomic_load(&account.owed.events), 0);
+    ck_assert_int_eq(atomic_load(&account.resent.events), 0);
     end("");
 }
 END_TEST
@@ -120,6 +120,32 @@ START_TEST(for_so_long)
     evb_outbox_trim(&outbox);
     ck_assert_int_eq(atomic_load(&outbox.window.events), 0);
     ck_assert_int_eq(atomic_load(&outbox.window.bytes), 0);
+    end("");
+}
+END_TEST
+
+static void beat(int reply_ms, bool works)
+{
+    now_ms += 5000;
+    evb_window_send_beat(&outbox.window, 5000);
+    now_ms += reply_ms;
+    evb_window_hear_beat(&outbox.window, true);
+    evb_window_hear_trial(&outbox.window, works);
+    evb_outbox_trim(&outbox);
+}
+
+/* The first heartbeat is refused (0), is answered late (1), or precedes a reconnect (2). */
+START_TEST(idle_time_counts_only_between_two_prompt_heartbeats)
+{
+    acknowledge(2);
+    be_scripted(true);
+    beat(_i == 1 ? 1000 : 1, _i != 0);
+    if (_i == 2)
+        evb_window_connect(&outbox.window);
+    beat(1, true);
+    ck_assert_int_eq(atomic_load(&outbox.window.events), 2);
+    beat(1, true);
+    ck_assert_int_eq(atomic_load(&outbox.window.events), 0);
     end("");
 }
 END_TEST
@@ -200,6 +226,7 @@ int main(void)
     tcase_add_test(tests, without_history);
     tcase_add_test(tests, another_server);
     tcase_add_test(tests, for_so_long);
+    tcase_add_loop_test(tests, idle_time_counts_only_between_two_prompt_heartbeats, 0, 3);
     tcase_add_test(tests, gives_way);
     tcase_add_loop_test(tests, unstored_events_do_not_displace_stored_ones, 0, 2);
     tcase_add_loop_test(tests, sharded_event_needs_writes_only_if_it_is_stored, 0, 2);
