@@ -24,13 +24,12 @@ int main(void)
         return fail();
 
     int status = 0;
-    if (evbus_publish(bus, "task.created", "{\"id\":7}") < 0 ||
-        evbus_flush(bus, 3000) < 0) /* waits for Redis, if one is configured */
+    if (evbus_publish(bus, "task.created", "{\"id\":7}") < 0)
         status = fail();
 
-    if (evbus_close(bus, 3000) < 0) /* waits for the handler */
+    if (evbus_close(bus, 3000) < 0) /* waits for the handler, and for Redis if one is configured */
         status = fail();
-    evbus_unsubscribe(sub); /* waits for it even if closing has timed out */
+    evbus_unsubscribe(sub); /* waits for the handler even if closing has timed out */
     evbus_free(bus);
     return status;
 }

@@ -506,7 +506,7 @@ public:
         checked(evbus_wait_connected(raw(), in_ms(timeout)));
     }
     void flush(milliseconds timeout) const { checked(evbus_flush(raw(), in_ms(timeout))); }
-    /* Sends and handles what waits. Without it, the destructor drops that. */
+    /* Sends and handles what waits. Without it, the destructor only sends the outbox. */
     void close(milliseconds timeout) const { checked(evbus_close(raw(), in_ms(timeout))); }
 
     bool ready() const { return evbus_ready(raw()) > 0; }

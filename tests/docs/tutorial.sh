@@ -67,7 +67,7 @@ slow_hello_finishes() { # slow_hello_finishes URL
 
 check "the README's program compiles" build_slow_hello
 check 'it reports the timeout, and lets a slow handler finish' slow_hello_finishes ''
-check 'also if the handler makes the flush time out' slow_hello_finishes memory://
+check 'also if the handler delays the reply of Redis' slow_hello_finishes memory://
 
 export EVBUS_REDIS_URL=unix://$work/no-server # the README leaves a URL in the shell
 mkdir "$work/blocks" && cd "$work" || exit 1
