@@ -303,6 +303,26 @@ START_TEST(exit_calls_none_of_the_program)
 }
 END_TEST
 
+/* Closing would acknowledge the events if they counted as handled. */
+START_TEST(muted_bus_leaves_its_inputs_to_the_next_process)
+{
+    const char *options = _i ? "durable=d" : "group=g";
+    server = server_start(NULL);
+    evbus *muted = server_bus(server, NULL);
+    must_subscribe(muted, "t", options, forbid_handler, NULL);
+    atomic_fetch_or(&muted->metrics.watches, EVB_WATCH_MUTED);
+    open_bus(NULL, NULL);
+    must(publish(0, NULL) && evbus_flush(bus, suite_patience(SOON)) == 0);
+    expect_stat(muted, _i ? "received" : "group_deliveries", 1, SOON);
+    must_close(muted);
+
+    must_subscribe(bus, "t", options, handle_count, &calls);
+    expect_count(&calls, EVENTS, SOON);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
 static void publish_quietly(void)
 {
     need(evbus_set_log(bus, 0, NULL, NULL) == 0);
@@ -414,6 +434,7 @@ int main(int argc, char **argv)
     suite_add(suite, "free_file", free_leaves_an_outage_to_the_outbox_file, 120);
     suite_add_loop(suite, "exit", exit_sends_the_outbox, 120, 3);
     suite_add(suite, "exit_callbacks", exit_calls_none_of_the_program, 120);
+    suite_add_loop(suite, "muted", muted_bus_leaves_its_inputs_to_the_next_process, 120, 2);
     suite_add_loop(suite, "exit_outage", exit_ends_in_an_outage, 120, EVB_COUNT(outages));
     suite_add(suite, "close", close_reports_lost_events_once, 120);
     suite_add(suite, "close_async", callback_and_later_call_get_the_loss, 120);

@@ -461,6 +461,7 @@ START_TEST(own_ttl_or_report_is_no_gap)
     }
     expect_stat(publisher.bus, "expired", 3, SOON);
     reconnect(&publisher);
+    ck_assert_int_eq(evbus_flush(publisher.bus, suite_patience(SOON)), EVBUS_EFULL);
     close_peer(&publisher);
     publisher.bus = NULL;
     expect_only(&subscriber, "");

@@ -449,7 +449,7 @@ START_TEST(follow_ups_expire_during_close_and_the_input_stays)
     send_inputs(0, 1);
     expect_count(&calls, 1, SOON);
     fan_out = 0;
-    ck_assert_int_eq(evbus_close(target, suite_patience(SOON)), 0);
+    ck_assert_int_eq(evbus_close(target, suite_patience(SOON)), EVBUS_EFULL);
     ck_assert_int_eq(evbus_stat(target, "expired"), 1);
     expect_count(&calls, 2, SOON);
     ck_assert_int_eq(log_count(warning), 1);
