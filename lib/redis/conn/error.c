@@ -45,6 +45,8 @@ static const struct row {
     {"DB index is out of range", EVB_ERROR_FATAL,
      "lower redis.db, or raise 'databases' in redis.conf"},
     {"SELECT is not allowed in cluster mode", EVB_ERROR_FATAL, "set redis.db=0"},
+    {"Protocol error: invalid bulk length", EVB_ERROR_FATAL | EVB_ERROR_TOO_LARGE,
+     "raise proto-max-bulk-len"},
     {"NOSCRIPT", EVB_ERROR_FATAL | EVB_ERROR_NO_SCRIPT, NULL},
     {"ORDER", EVB_ERROR_FATAL | EVB_ERROR_OUT_OF_ORDER, NULL}, /* append.lua */
     {"NOGROUP", EVB_ERROR_FATAL | EVB_ERROR_NO_GROUP, NULL},

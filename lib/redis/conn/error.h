@@ -33,6 +33,7 @@ enum {
     EVB_ERROR_CLUSTER_DOWN = 1 << 20,
     EVB_ERROR_PROTECTED = 1 << 21, /* protected mode */
     EVB_ERROR_LOADING = 1 << 22,
+    EVB_ERROR_TOO_LARGE = 1 << 23, /* an argument; the server closes the connection */
 
     EVB_ERROR_LOGIN = EVB_ERROR_NO_LOGIN | EVB_ERROR_BAD_LOGIN,
     EVB_ERROR_DENIED = EVB_ERROR_PERMISSION | EVB_ERROR_MISSING, /* until an operator acts */

@@ -198,6 +198,8 @@ void evb_redis_lose(struct evb_redis *redis, int error, const char *why)
     if (error == EVBUS_EAWAY && !redis->moves)
         evb_target_doubt(&redis->target, true);
     hang_up(redis);
+    if (was == EVB_REDIS_READY)
+        evb_oversize_note_loss(redis, error);
     evb_outbox_link_lost(&redis->outbox);
     EVB_LIST_EACH(&redis->replica_waits, node)
         evb_list_remove(node);

@@ -27,6 +27,7 @@ static const struct {
     {"ERR max daily request limit exceeded", TRANSIENT, 0},
     {"ERR max concurrent connections exceeded", TRANSIENT, 0},
     {RAISED_6 "ERR DB capacity quota exceeded", TRANSIENT, 0},
+    {"ERR Protocol error: invalid bulk length", FATAL | EVB_ERROR_TOO_LARGE, 0},
     {"ERR max request size exceeded", FATAL, 0},
     {"ERR max single record size exceeded", FATAL, 0},
     {"ERR max key size exceeded. Limit: 32768 bytes, Actual: 40000 bytes", FATAL, 0},
