@@ -118,7 +118,7 @@ int main(int argc, char **argv)
     const char *limit = getenv("ASK_TIMEOUT_MS");
     if (limit)
         timeout_ms = atoi(limit);
-    const char *settings = "log.stderr=yes correlation.inherit=yes";
+    const char *settings = "log.stderr=yes";
     evbus *bus = work == both ? evbus_open_url("", settings) : evbus_open_env(NULL, settings);
     if (!bus || (work == ask_all && evbus_wait_connected(bus, timeout_ms) != 0)) {
         fprintf(stderr, "%s\n", evbus_last_error());

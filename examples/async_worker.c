@@ -103,7 +103,6 @@ int main(void)
 
     evbus_config *config = evbus_config_new();
     if (evbus_config_set(config, "log.stderr", "yes") < 0 ||
-        evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
         evbus_config_load_env(config, NULL) < 0)
         errx(1, "%s", evbus_last_error());
     bus = evbus_open_on(base, config);

@@ -50,7 +50,7 @@ int main(void)
                                               {"alice", "song.play"},
                                               {"alice", "song.stop"},
                                               {"bob", "logout"}};
-    evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "log.stderr=yes");
     evbus_sub *sub =
         bus ? evbus_subscribe(bus, "analytics.events.batch", NULL, on_batch, NULL) : NULL;
     int rc = sub ? 0 : 1;

@@ -140,7 +140,7 @@ int main(void)
     setvbuf(stdout, NULL, _IOLBF, 0);
     signal(SIGTERM, on_sigterm);
     /* If this returns NULL, subscribing fails and the first error stays. */
-    evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "log.stderr=yes");
     evbus_sub *subs[] = {
         evbus_subscribe(bus, "evbus.gap", "deliver=inline", on_change, "dropped"),
         evbus_subscribe(bus, "config.template.invalidated", "deliver=inline", on_change, "dropped"),

@@ -66,7 +66,7 @@ int main(int argc, char **argv)
     sigprocmask(SIG_BLOCK, &stop, NULL); /* before any thread */
     setvbuf(stdout, NULL, _IOLBF, 0);
 
-    evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "log.stderr=yes");
     evbus_sub *gaps = evbus_subscribe(bus, "evbus.gap", NULL, report_gap, NULL);
     /* from= applies only to the first run. key=all keeps the order on the worker threads. */
     const char *options = "durable=order-status from=all retries=forever deliver=workers key=all";

@@ -67,7 +67,7 @@ int main(int argc, char **argv)
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
     signal(SIGTERM, on_sigterm);
-    evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "log.stderr=yes");
     evbus_sub *subs[] = {evbus_subscribe(bus, "evbus.mode", NULL, on_news, NULL),
                          evbus_subscribe(bus, "evbus.gap", NULL, on_news, NULL),
                          evbus_subscribe(bus, "demo.tick", "echo=no", on_tick, &last)};

@@ -99,7 +99,7 @@ int main(int argc, char **argv)
     setvbuf(stdout, NULL, _IOLBF, 0);
 
     /* Without bus.mode=hybrid, every copy whose URL is missing would lead. */
-    evbus *bus = evbus_open_env(NULL, "bus.mode=hybrid log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "bus.mode=hybrid log.stderr=yes");
     evbus_sub *sub = evbus_subscribe(bus, "task.created", OPTIONS, on_task, tasks);
     if (!sub) /* also if the bus could not be opened */
         errx(1, "%s", evbus_last_error());

@@ -60,8 +60,7 @@ static void on_timer(evutil_socket_t fd, short what, void *user)
 static evbus *open_bus(struct event_base *base)
 {
     evbus_config *config = evbus_config_new();
-    int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
-                 evbus_config_set(config, "correlation.inherit", "yes") < 0;
+    int failed = evbus_config_set(config, "log.stderr", "yes") < 0;
     evbus *bus = failed ? NULL : evbus_open_on(base, config);
     evbus_config_free(config);
     return bus;

@@ -88,7 +88,7 @@ static void on_sigterm(int number)
 int main(void)
 {
     signal(SIGTERM, on_sigterm);
-    evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "log.stderr=yes");
     evbus_queue *queue = evbus_queue_open(bus, "size=10000 full=drop-oldest");
     evbus_sub *sub = evbus_queue_subscribe(queue, ">", NULL, 0);
     if (sub)

@@ -62,7 +62,7 @@ int main(int argc, char **argv)
         return 2;
     }
     /* Any other role trims the history, possibly to shorter limits than the services have. */
-    evbus *bus = evbus_open_env(NULL, "bus.role=observer log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "bus.role=observer log.stderr=yes");
     evbus_queue *queue = evbus_queue_open(bus, "full=lag"); /* bounded, and loses nothing */
     where_to_begin(path, option, sizeof option);
     evbus_sub *gaps = evbus_queue_subscribe(queue, "evbus.gap", NULL, 0); /* reports lost events */

@@ -24,8 +24,8 @@ static int apply_config(evbus_sub *sub, evbus_event *event, void *bus)
         return -1; /* logged, and not retried */
     printf("version %s, correlation id %s\n", version, evbus_event_correlation(event));
 
-    /* With correlation.inherit, the follow-up gets the event's correlation id. Outside a handler,
-     * set one with evbus_set_thread_correlation(). */
+    /* The follow-up gets the event's correlation id. Outside a handler, set one with
+     * evbus_set_thread_correlation(). */
     return evbus_publish(bus, "config.applied", evbus_event_data(event, NULL)) < 0 ? -1 : 0;
 }
 
@@ -57,7 +57,7 @@ int main(void)
     setvbuf(stdout, NULL, _IOLBF, 0);
 
     /* Without bus.mode=hybrid, a process whose URL is missing would run alone, and seem healthy. */
-    evbus *bus = evbus_open_env(NULL, "bus.mode=hybrid log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "bus.mode=hybrid log.stderr=yes");
     evbus_sub *modes = evbus_subscribe(bus, "evbus.mode", NULL, report_mode, NULL);
     evbus_sub *gaps = evbus_subscribe(bus, "evbus.gap", NULL, report_gap, NULL);
     evbus_sub *changes = evbus_subscribe(bus, "config.changed", NULL, apply_config, bus);

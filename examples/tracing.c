@@ -95,7 +95,7 @@ static int on_invoice(evbus_sub *sub, evbus_event *invoice, void *user)
 
 int main(void)
 {
-    evbus *bus = evbus_open_url("", "log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_url("", "log.stderr=yes");
     if (evbus_set_trace(bus, on_step, NULL) < 0) {
         fprintf(stderr, "%s\n", evbus_last_error());
         return 1;

@@ -20,7 +20,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define SETTINGS "log.stderr=yes correlation.inherit=yes"
+#define SETTINGS "log.stderr=yes"
 
 static int crash_at; /* 0: never */
 

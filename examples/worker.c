@@ -28,7 +28,7 @@ int main(void)
     sigprocmask(SIG_BLOCK, &stop, NULL); /* before any thread */
     setvbuf(stdout, NULL, _IOLBF, 0);
 
-    evbus *bus = evbus_open_env(NULL, "log.stderr=yes correlation.inherit=yes");
+    evbus *bus = evbus_open_env(NULL, "log.stderr=yes");
     /* With from=1h, a new group also gets the last hour's jobs. Leave it out without a history,
      * or if those jobs are done, as after a group is renamed or deleted. */
     evbus_sub *sub = evbus_subscribe(bus, "order.paid",

@@ -204,7 +204,7 @@ const char *evbus_config_help(int index);
 /* Opens a bus with a thread of its own. NULL: the default settings, without Redis. Does not wait
  * for Redis and succeeds even if Redis is unreachable. */
 evbus *evbus_open(const evbus_config *config);
-/* The same for a Redis URL and further settings, "bus.name=shop outbox.age=10m" (or NULL).
+/* The same for a Redis URL and further settings, "bus.name=shop log.stderr=yes" (or NULL).
  * Neither function reads settings from the environment. */
 evbus *evbus_open_url(const char *url, const char *settings);
 /* The same for such settings, the environment and a settings file, in descending precedence.

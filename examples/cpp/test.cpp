@@ -364,6 +364,26 @@ TEST_CASE("one bus holds a claim")
     CHECK(soon([&there] { return there.claim("report", 1min, 10s); }));
 }
 
+TEST_CASE("a loop passes on its event's correlation id, and a kept event does not")
+{
+    const auto bus = local();
+    const evbus::queue inputs(bus), outputs(bus);
+    const auto in = inputs.subscribe("in"), out = outputs.subscribe("out");
+    bus.publish(evbus::event("in").set_id("once"));
+    bus.publish(evbus::event("in").set_id("loop"));
+
+    std::vector<evbus::event> kept{*inputs.next()};
+    bus.publish(evbus::event("out").set_id("after next"));
+    for (const auto &event : inputs) {
+        kept.push_back(event);
+        bus.publish("out");
+        break;
+    }
+    bus.publish(evbus::event("out").set_id("after break"));
+    for (const char *expected : {"after next", "loop", "after break"})
+        CHECK(outputs.next()->correlation() == expected);
+}
+
 TEST_CASE("a loop over a queue ends with the bus")
 {
     auto bus = std::make_unique<evbus::bus>(evbus::settings{});

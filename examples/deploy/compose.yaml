@@ -34,9 +34,7 @@ services:
       EVBUS_REDIS_HOST: redis
       EVBUS_REDIS_USERNAME: app
       EVBUS_REDIS_PASSWORD_FILE: /run/secrets/redis-password
-      EVBUS_CORRELATION_INHERIT: "yes"
       EVBUS_LOG_STDERR: "yes"
-      EVBUS_OUTBOX_AGE: 10m
       EVBUS_OUTBOX_FULL: reject
       # Only the containers of this file reach the port: it is not published.
       EVBUS_HTTP_LISTEN: 0.0.0.0:9101

@@ -43,9 +43,7 @@ spec:
             - {name: EVBUS_REDIS_USERNAME, value: app}
             # The bus reads the file for each connection, so a new password needs no restart.
             - {name: EVBUS_REDIS_PASSWORD_FILE, value: /run/secrets/evbus/redis-password}
-            - {name: EVBUS_CORRELATION_INHERIT, value: "yes"}
             - {name: EVBUS_LOG_STDERR, value: "yes"}
-            - {name: EVBUS_OUTBOX_AGE, value: 10m}
             - {name: EVBUS_OUTBOX_FULL, value: reject}
             # If the service publishes, enable this setting, and see the volume "outbox".
             #- {name: EVBUS_OUTBOX_FILE, value: /var/lib/evbus-example/outbox/}

@@ -50,7 +50,7 @@ sealed class Service
 
     Service()
     {
-        bus = Check(evbus_open_env(null, "correlation.inherit=yes"));
+        bus = Check(evbus_open_env(null, null));
         queue = Check(evbus_queue_open(bus, null));
         Check(evbus_queue_log(queue, -1, LogTag)); // -1: the level in the setting log.level
         Check(evbus_queue_expect_consumer(queue, 1)); // closing also waits through a GC pause

@@ -41,7 +41,7 @@ public final class Service {
     // Platform threads, because evbus_request() would block the carrier of a virtual thread.
     // The subscriptions' concurrency limits their number.
     private final ExecutorService pool = Executors.newCachedThreadPool();
-    private final MemorySegment bus = C.OPEN_ENV.pointer(null, "correlation.inherit=yes");
+    private final MemorySegment bus = C.OPEN_ENV.pointer(null, null);
     private final MemorySegment queue = C.QUEUE_OPEN.pointer(bus, null);
 
     public static void main(String[] args) {

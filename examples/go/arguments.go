@@ -74,7 +74,7 @@ func (e *Event) warnOfIgnoredFields() {
 		warnOnce("Event.Delay is ignored because Due is set; set only one of them")
 	}
 	if e.CauseID != "" && e.received == nil {
-		warnOnce("Event.CauseID is not sent; use SetCause and the setting correlation.inherit")
+		warnOnce("Event.CauseID is not sent; use SetCause")
 	}
 	if !e.Deadline.IsZero() && e.handle == nil && e.Node == "" { // a received request may be forwarded
 		warnOnce("Event.Deadline is not sent; set TTL, or give RequestEvent a context with a deadline")

@@ -27,7 +27,7 @@ type Event struct {
 	// of events that have come
 	Node     string // the bus that published it; empty for other software
 	Position string // in the history
-	CauseID  string // of the event that caused it, if its publisher has the setting correlation.inherit
+	CauseID  string // of the event that caused it, if any
 	Attempt  int    // of a group: 1 for the first delivery
 	Origin   Origin
 	Deadline time.Time // of a request; zero if it has none

@@ -13,7 +13,6 @@ int main(void)
     sigprocmask(SIG_BLOCK, &ends, NULL); /* before the bus starts its thread */
     evbus_config *config = evbus_config_new();
     int failed = evbus_config_set(config, "log.stderr", "yes") < 0 ||
-                 evbus_config_set(config, "correlation.inherit", "yes") < 0 ||
                  evbus_config_load_env(config, NULL) < 0;
     struct reminders *reminders = failed ? NULL : reminders_open(config);
     evbus_config_free(config);

@@ -104,7 +104,7 @@ traces_are_complete() { # traces_are_complete LANGUAGE
     rm -f "$tmp/http" && redis-cli -s "$tmp/redis" flushall && "build_$1" "$(example "$1")" || return
     "${command[@]}" >"$tmp/log" 2>&1 &
     services=($!)
-    EVBUS_CORRELATION_INHERIT=yes "${command[@]}" billing >>"$tmp/log" 2>&1 &
+    "${command[@]}" billing >>"$tmp/log" 2>&1 &
     services+=($!)
     until_true has_group && python3 tests/harness/readme_traces.py "$B/evbus" "$tmp/http" $with_id
     status=$?

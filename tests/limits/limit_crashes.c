@@ -102,7 +102,7 @@ START_TEST(job_is_delivered_at_least_once)
     crash_worker(server->url, finish);
     nap_us(NEAR(GROUP_RECLAIM) * 1000LL);
     server_kill_between_writes(server);
-    nap_us(NEAR(OUTBOX_AGE) * 1000LL);
+    nap_us(OUTAGE * 1000LL);
     server_run(server);
     expect_takeover();
 }

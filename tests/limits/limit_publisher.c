@@ -38,7 +38,7 @@ static void end(void)
 static void survive_outage(int count)
 {
     link_cut(&uplink);
-    source_publish_during(&source, count, NEAR(OUTBOX_AGE));
+    source_publish_during(&source, count, OUTAGE);
     printf("figure: %d events take %lld bytes in the outbox\n", count,
            (long long)evbus_stat(source.bus, "outbox_bytes"));
     link_restore(&uplink);
@@ -71,17 +71,17 @@ START_TEST(cannot_reach_redis_with_more_bytes)
 }
 END_TEST
 
-/* The link takes most of outbox.age to carry the burst. */
+/* The link takes more than a minute to carry the burst. */
 START_TEST(is_faster_than_a_slow_link)
 {
-    uplink.act.pause_us = 28000; /* 4.7 Mbit/s */
+    uplink.act.pause_us = 44000; /* 3 Mbit/s */
     start(NULL);
     int64_t start_us = now_us();
     source_publish(&source, NEAR(OUTBOX_SMALL_EVENTS));
     must(evbus_flush(source.bus, -1) == 0);
     int64_t took_ms = (now_us() - start_us) / 1000;
     printf("figure: the link took %lld ms\n", (long long)took_ms);
-    ck_assert_int_gt(took_ms, OUTBOX_AGE * 3 / 4);
+    ck_assert_int_gt(took_ms, MINUTE);
     tally_expect(&tally, source.count);
     end();
 }

@@ -33,7 +33,7 @@ START_TEST(every_subscriber_receives_every_event_once)
     source_publish_flushed(&source, BEFORE);
 
     server_stop(server);
-    source_publish_during(&source, NEAR(OUTBOX_SMALL_EVENTS), NEAR(OUTBOX_AGE));
+    source_publish_during(&source, NEAR(OUTBOX_SMALL_EVENTS), OUTAGE);
     server_continue(server);
     for (int i = 0; i < SUBSCRIBERS; i++)
         tally_expect(&tallies[i], source.count);
@@ -45,7 +45,7 @@ END_TEST
 
 static void *publish_through_outage(void *own_source)
 {
-    source_publish_during(own_source, NEAR(OUTBOX_SMALL_EVENTS) / SOURCES, NEAR(OUTBOX_AGE));
+    source_publish_during(own_source, NEAR(OUTBOX_SMALL_EVENTS) / SOURCES, OUTAGE);
     return NULL;
 }
 

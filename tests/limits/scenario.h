@@ -14,7 +14,9 @@
 enum { SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, DAY = 24 * HOUR };
 enum { MIB = 1024 * 1024, SMALL = 128, LARGE = 16 * 1024 }; /* bytes; of an event's data */
 enum { HANDLER_US = 1000, CASE_SECONDS = 600, SOURCES = 4 };
-enum { OUTBOX_AGE = MINUTE, OUTBOX_SMALL_EVENTS = 60000, TAKEOVER = 90 * SECOND };
+/* The outbox has no time limit. test_defaults has outages of days, in simulated time. */
+enum { OUTAGE = 75 * SECOND };
+enum { OUTBOX_SMALL_EVENTS = 60000, TAKEOVER = 90 * SECOND };
 
 /* A series of events, numbered from 0. */
 struct source {

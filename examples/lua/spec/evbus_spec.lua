@@ -56,7 +56,7 @@ describe("a bus without Redis", function()
     end)
 
     it("passes on a loop's correlation id in its own coroutine", function()
-        local own = assert(evbus.open({ ["correlation.inherit"] = "yes" }))
+        local own = assert(evbus.open({}))
         local inputs, outputs = assert(own:subscribe("in")), assert(own:subscribe("out"))
         assert(own:publish("in", 1, { id = "flow" }))
         for _ in inputs:events(0) do
@@ -75,7 +75,7 @@ describe("a bus without Redis", function()
     end)
 
     it("passes on no correlation id after next(), or after a loop was left", function()
-        local own = assert(evbus.open({ ["correlation.inherit"] = "yes" }))
+        local own = assert(evbus.open({}))
         local inputs, outputs = assert(own:subscribe("in")), assert(own:subscribe("out"))
         for _, id in ipairs({ "once", "loop", "inside" }) do
             assert(own:publish("in", nil, { id = id }))
@@ -98,7 +98,7 @@ describe("a bus without Redis", function()
     end)
 
     it("gives each of two loops its own cause #valgrind", function()
-        local own = assert(evbus.open({ ["correlation.inherit"] = "yes" }))
+        local own = assert(evbus.open({}))
         local inputs, outputs, loops = assert(own:subscribe("in")), assert(own:subscribe("out")), {}
         for i = 1, 2 do
             assert(own:publish("in", nil, { correlation = i }))

@@ -54,7 +54,7 @@ class Flag(IntFlag):
 
 
 class Bus:
-    """A bus. Settings are those of evbus_config(5), with underscores: Bus("redis://127.0.0.1", outbox_age="10m").
+    """A bus. Settings are those of evbus_config(5), with underscores: Bus("redis://127.0.0.1", bus_name="shop").
 
     Settings that are not given come from the environment, such as EVBUS_REDIS_URL or the variables that begin with
     `env_prefix`, and from `config_file`. `password_source` returns the password for each new connection and must not

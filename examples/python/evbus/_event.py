@@ -327,7 +327,7 @@ class Event:
 
     @property
     def cause_id(self) -> str:
-        """The id of the event that caused it, or "". The publisher records it with the setting correlation.inherit."""
+        """The id of the event that caused it, or ""."""
         return self._text("cause_id")
 
     @property

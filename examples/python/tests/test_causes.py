@@ -9,7 +9,7 @@ import evbus
 
 class Causes(unittest.TestCase):
     def setUp(self) -> None:
-        self.bus = evbus.Bus(correlation_inherit=True)
+        self.bus = evbus.Bus()
         self.addCleanup(self.bus.close)
         self.outputs = self.bus.events("out")
         self.addCleanup(self.outputs.cancel)
@@ -85,7 +85,7 @@ class Causes(unittest.TestCase):
         self.expect("flow", "after")
 
     def test_a_job_from_get_is_the_cause_until_it_is_acknowledged(self) -> None:
-        bus = evbus.Bus("memory://causes", correlation_inherit=True)
+        bus = evbus.Bus("memory://causes")
         with bus, bus.events("out") as outputs, bus.events("in", group="g") as jobs:
             jobs.wait(60)
             bus.publish(evbus.Event("in", id="flow"))

@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { BASIC_FIELDS = 8, FIELDS = 11 };
+enum { FIELDS = 11 };
 enum { FIELD_MAX = 32 << 10 }; /* the kernel limits one variable to 128 KiB */
 enum { SH_NOT_EXECUTABLE = 126, SH_NOT_FOUND = 127 };
 enum { GROUP_POLL_MS = 20 };
@@ -114,12 +114,12 @@ static void fields_of(const struct exec_command *command, evbus_event *event,
         {"EVBUS_NODE", evbus_event_node(event)},
         {"EVBUS_ORIGIN", print_origin(event)},
         {"EVBUS_JOB", command->is_job ? "yes" : ""},
-        {"EVBUS_CORRELATION_INHERIT", "yes"},
         {"EVBUS_TRACEPARENT", evbus_event_attr(event, "traceparent")},
         {"EVBUS_TRACESTATE", evbus_event_attr(event, "tracestate")},
+        {"EVBUS_CORRELATION_INHERIT", "no"},
     };
     size_t at = 0;
-    for (size_t i = 0; i < (command->inherits ? FIELDS : BASIC_FIELDS); i++) {
+    for (size_t i = 0; i < (command->inherits ? FIELDS - 1 : FIELDS); i++) {
         const char *value = all[i].value ? all[i].value : "";
         if (strlen(value) > FIELD_MAX)
             value = "";

@@ -10,7 +10,7 @@
 struct exec_command {
     const char *text;
     int64_t timeout_ms; /* of exec_event(), which then kills it and fails; 0: none */
-    bool inherits;      /* it also gets correlation.inherit and the trace context (cause.h) */
+    bool inherits;      /* the setting correlation.inherit, which it gets too (cause.h) */
     bool is_job;        /* its events are a group's jobs: it gets EVBUS_JOB=yes */
 };
 

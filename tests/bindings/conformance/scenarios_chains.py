@@ -80,19 +80,19 @@ def publish_in_handlers(run: Run, *settings: str) -> Dict[str, Tuple[List[str], 
 
 @scenario("cause")
 def handlers_pass_on_their_correlation_ids(run: Run) -> None:
-    for kind, found in publish_in_handlers(run, "correlation.inherit=True").items():
+    for kind, found in publish_in_handlers(run).items():
         same(found, ([kind], kind), f"the flow and trace of {kind}")
 
 
 @scenario("cause")
-def correlation_ids_are_not_inherited_by_default(run: Run) -> None:
-    for kind, found in publish_in_handlers(run).items():
+def correlation_ids_are_not_inherited_if_that_is_off(run: Run) -> None:
+    for kind, found in publish_in_handlers(run, "correlation.inherit=False").items():
         same(found, ([], ""), f"the flow and trace of {kind}")
 
 
 @scenario("cause")
 def explicit_ids_take_precedence_over_the_cause(run: Run) -> None:
-    worker, peer = run.subject("correlation.inherit=yes"), run.peer()
+    worker, peer = run.subject(), run.peer()
     peer.subscribe("out", "out")
     worker.subscribe("s", "task")
     for step in ("branch", "correlate"):

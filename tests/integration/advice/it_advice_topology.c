@@ -156,11 +156,13 @@ START_TEST(sentinel_failover_is_compared_with_outbox_age)
 {
     struct server *master = server_start_tcp(NULL), *sentinel = start_sentinel(master->port);
     TOOL(0, "doctor", "-q");
+    expect_no_text(output, "outbox.age");
+    TOOL(0, "doctor", "-qX", "outbox.age=60s");
     expect_text(output, "Set outbox.age=126s, or lower down-after-milliseconds");
     TOOL(0, "doctor", "-qX", "outbox.age=126s");
     expect_no_text(output, "outbox.age");
     ck_assert_int_eq(server_command(sentinel, "SENTINEL SET m down-after-milliseconds 30000"), 0);
-    TOOL(0, "doctor", "-q");
+    TOOL(0, "doctor", "-qX", "outbox.age=60s");
     expect_no_text(output, "outbox.age");
     server_free(sentinel);
     server_free(master);
@@ -174,6 +176,8 @@ START_TEST(cluster_failover_is_compared_with_outbox_age)
     snprintf(target, sizeof target, "%s", cluster.url);
     ck_assert_int_eq(server_command(cluster.node[0], "CONFIG SET cluster-node-timeout 40000"), 0);
     TOOL(0, "doctor", "-q");
+    expect_no_text(output, "outbox.age");
+    TOOL(0, "doctor", "-qX", "outbox.age=60s");
     expect_text(output, "Set outbox.age=126s, or lower cluster-node-timeout");
     TOOL(0, "doctor", "-qX", "outbox.age=126s");
     expect_no_text(output, "outbox.age");

@@ -122,7 +122,7 @@ enum { QUEUE_KINDS = 2, KINDS = sizeof kinds / sizeof *kinds };
 
 START_TEST(handlers_pass_on_the_ids)
 {
-    start("yes");
+    start(NULL);
     handle("in", kinds[_i]);
     send_input("flow");
     expect_output("flow", TRACE);
@@ -143,7 +143,7 @@ END_TEST
 
 START_TEST(polls_are_no_causes)
 {
-    start("yes");
+    start(NULL);
     handle("in", "poll=100ms when=always");
     expect_output(NULL, NULL);
 }
@@ -158,7 +158,7 @@ static evbus_event *take_in_loop(evbus_queue *queue)
 
 START_TEST(kept_event_marks_no_later_work)
 {
-    start("yes");
+    start(NULL);
     inputs = queue_of("in", NULL);
     send_input("once");
     send_input("loop");
@@ -176,7 +176,7 @@ END_TEST
 
 START_TEST(pulled_job_is_the_cause_until_it_is_completed)
 {
-    start("yes");
+    start(NULL);
     inputs = queue_of("in", "group=g ack=call");
     send_input("job");
     evbus_event *job = must_take(inputs);
@@ -189,7 +189,7 @@ END_TEST
 
 START_TEST(event_of_a_loop_is_the_cause_until_it_is_finished)
 {
-    start("yes");
+    start(NULL);
     inputs = queue_of("in", kinds[_i]);
     send_input("first");
     send_input("second");
@@ -210,7 +210,7 @@ END_TEST
 START_TEST(input_names_one_of_several_events)
 {
     evbus_event *taken[2], *event = evbus_event_new("out");
-    start("yes");
+    start(NULL);
     inputs = queue_of("in", _i ? "ack=explicit concurrency=2 key=none" : "");
     send_input("first");
     send_input("second");
@@ -225,7 +225,7 @@ END_TEST
 
 START_TEST(program_takes_precedence)
 {
-    start("yes");
+    start(NULL);
     inputs = queue_of("in", NULL);
     send_input("flow");
     evbus_event *input = take_in_loop(inputs), *cause = evbus_event_new("other"), *event;
@@ -249,7 +249,7 @@ END_TEST
 
 START_TEST(event_without_room_for_the_trace_is_published)
 {
-    start("yes");
+    start(NULL);
     inputs = queue_of("in", NULL);
     send_input("flow");
     evbus_event *input = take_in_loop(inputs), *event = evbus_event_new("out");
@@ -351,7 +351,7 @@ END_TEST
 
 START_TEST(retried_dead_letter_keeps_the_cause)
 {
-    start("yes");
+    start(NULL);
     inputs = queue_of("out", "group=g");
     publish(effect_of("c", 0));
     evbus_event *job = must_take(inputs);
@@ -384,7 +384,7 @@ START_TEST(other_threads_inherit_nothing)
 {
     pthread_t thread;
     void *job;
-    start("yes");
+    start(NULL);
     inputs = queue_of("in", "group=g");
     send_input("flow");
     ck_assert_int_eq(pthread_create(&thread, NULL, take_input, NULL), 0);

@@ -55,18 +55,18 @@ static const struct {
     const char *options, *command, *correlation;
 } causes[] = {
     {"-X correlation.inherit=true", "$PUB --id new out", "flow trace"},
-    {"-X correlation.inherit=yes --group g", "$PUB out", "flow trace"},
-    {"-X correlation.inherit=yes", "$PUB --attr traceparent=own out", "flow own"},
-    {"-X correlation.inherit=yes", "$PUB --correlation own out", "own "},
-    {"-X correlation.inherit=yes", "EVBUS_TYPE=evbus.gap $PUB --id new out", "new "},
-    {"", "$PUB --id new out", "new "},
+    {"--group g", "$PUB out", "flow trace"},
+    {"", "$PUB --attr traceparent=own out", "flow own"},
+    {"", "$PUB --correlation own out", "own "},
+    {"", "EVBUS_TYPE=evbus.gap $PUB --id new out", "new "},
+    {"-X correlation.inherit=no", "$PUB --id new out", "new "},
 };
 
 START_TEST(command_inherits_from_its_event)
 {
     char text[256];
     struct program *next =
-        start_listener("exec $E sub -v -C 1 -X correlation.inherit=yes "
+        start_listener("exec $E sub -v -C 1 "
                        "--exec 'echo \"<$EVBUS_CORRELATION $EVBUS_TRACEPARENT>\"' out");
     snprintf(text, sizeof text, "exec $E sub -v -C 1 %s --exec 'echo \"<$({ %s; } 2>&1)>\"' in",
              causes[_i].options, causes[_i].command);
@@ -80,7 +80,7 @@ END_TEST
 
 START_TEST(command_records_its_cause)
 {
-    struct program *worker = start_listener("exec $E sub -v -C 1 -X correlation.inherit=yes "
+    struct program *worker = start_listener("exec $E sub -v -C 1 "
                                             "--exec '$PUB out; $PUB --correlation flow same' in");
     expect("$PUB --id cause --correlation flow in", 0, "", NULL);
     expect_end(worker, 0, "", "");
@@ -118,8 +118,7 @@ START_TEST(request_inherits_from_its_event)
 {
     struct program *last =
         start_listener("exec $E reply -v -C 1 --exec 'echo $EVBUS_CORRELATION' b");
-    struct program *first = start_listener(
-        "exec $E reply -v -C 1 -X correlation.inherit=yes --exec '$E request -W 60 b' a");
+    struct program *first = start_listener("exec $E reply -v -C 1 --exec '$E request -W 60 b' a");
     expect("$E request -W 60 --correlation flow a", 0, "flow", NULL);
     expect_end(first, 0, "", "");
     expect_end(last, 0, "", "");

@@ -10,6 +10,7 @@
 #include "harness/suite.h"
 #include "redis/conn/memory.h"
 #include <evbus_test.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +20,7 @@
 enum { SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, WEEKEND = 64 * HOUR };
 enum {
     HISTORY_TTL = HOUR,
+    HISTORY_KEYS_TTL = 24 * HOUR,
     GROUP_TTL = 24 * HOUR,
     FAILOVER_WINDOW = MINUTE,
     HEARTBEAT = 5 * SECOND,
@@ -42,9 +44,7 @@ struct promise {
 
 static const struct profile {
     const char *name, *file;
-    int outbox_age_ms;
-} profiles[] = {{"defaults", NULL, MINUTE},
-                {"production.conf", "examples/deploy/production.conf", 10 * MINUTE}};
+} profiles[] = {{"defaults", NULL}, {"production.conf", "examples/deploy/production.conf"}};
 
 static const struct promise missed = {0, UNREPORTED, 0};
 static const struct promise skipped = {0, FAILURE, 0};
@@ -54,6 +54,7 @@ static const struct promise buried = {FIVE_RETRIES, DEAD_LETTER, FIFTH_DELAY};
 static const struct promise held = {HISTORY_TTL - FOREVER_DELAY, GAP, FOREVER_DELAY};
 static const struct promise resumed = {HISTORY_TTL, GAP, 0};
 static const struct promise queued = {GROUP_TTL, GAP, 0};
+static const struct promise buffered = {INT_MAX, GAP, BACKOFF_MAX};
 
 static const struct kind {
     const char *pattern, *options;
@@ -90,9 +91,7 @@ static const struct outage {
     {PROCESS, GROUP_TTL - 5 * MINUTE},
     {PROCESS, GROUP_TTL + 5 * MINUTE},
     {PROCESS, WEEKEND},
-    {REDIS, MINUTE - 5 * SECOND},
-    {REDIS, 10 * MINUTE - 5 * SECOND},
-    {REDIS, 10 * MINUTE + 5 * SECOND},
+    {REDIS, 10 * MINUTE},
     {REDIS, HISTORY_TTL + 2 * MINUTE},
     {REDIS, GROUP_TTL + 5 * MINUTE},
     {REDIS, WEEKEND},
@@ -285,7 +284,7 @@ static int64_t run_outage(void)
 static struct promise promise_of(const struct kind *kind)
 {
     if (outage->fault == REDIS)
-        return (struct promise){profile->outbox_age_ms - BACKOFF_MAX, GAP, BACKOFF_MAX};
+        return buffered;
     return outage->fault == DATABASE ? *kind->database : *kind->process;
 }
 
@@ -330,7 +329,9 @@ static void judge(const struct kind *kind, const struct ledger *ledger, int64_t 
                       "%s: the loss of event %d is not reported", name, n);
     }
     ck_assert_msg(evbus_sub_stat(ledger->sub, "failed") == failed, "%s: uncounted failures", name);
-    ck_assert_msg(lost || !reports, "%s: a gap without a loss", name);
+    /* Once the history's keys have expired, a subscriber cannot know that it has missed nothing. */
+    bool is_uncertain = outage->fault == REDIS && outage->ms > HISTORY_KEYS_TTL;
+    ck_assert_msg(lost || !reports || is_uncertain, "%s: a gap without a loss", name);
     ck_assert_msg(lost || outage->ms < promise.keeps_ms, "%s: the limit has no effect", name);
 }
 

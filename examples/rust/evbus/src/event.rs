@@ -55,7 +55,7 @@ impl Event {
         self.text(sys::evbus_event_correlation).unwrap_or_default()
     }
 
-    /// The id of the event that caused it, if its publisher has the setting `correlation.inherit`.
+    /// The id of the event that caused it, if any.
     pub fn cause_id(&self) -> Option<&str> {
         self.text(sys::evbus_event_cause_id)
     }
@@ -274,7 +274,7 @@ impl Draft {
 
     /// Makes it a follow-up of an event from a group, claim, durable subscription or leader, whose
     /// acknowledgement then waits until this event is safe. The handler's own thread need not call it.
-    /// With the setting `correlation.inherit`, the input is also the cause.
+    /// Unless `correlation.inherit` is off, the input is also the cause.
     pub fn input(mut self, input: &Event) -> Draft {
         self.has_input = true;
         self.set(|event| Ok(unsafe { sys::evbus_event_set_input(event, input.raw()) }))

@@ -348,7 +348,7 @@ fn interleaved_tasks_keep_their_causes() -> Result<(), Error> {
         fn wake(self: Arc<Self>) {}
     }
 
-    let bus = Bus::open([("bus.mode", "local-only"), ("correlation.inherit", "yes")])?;
+    let bus = Bus::open([("bus.mode", "local-only")])?;
     let (inputs, outputs) = (bus.queue("")?, bus.queue("")?);
     let _in = inputs.subscribe("in", "ack=explicit concurrency=2 key=none")?;
     let _out = outputs.subscribe("out", "")?;
@@ -411,4 +411,27 @@ fn no_error_shows_a_password() {
             }
         }
     }
+}
+
+#[test]
+fn a_loop_passes_on_its_correlation_id_and_a_kept_event_does_not() -> Result<()> {
+    let bus = Bus::open([("bus.mode", "local-only")])?;
+    let (inputs, outputs) = (bus.queue("")?, bus.queue("")?);
+    let _subscriptions = (inputs.subscribe("in", "")?, outputs.subscribe("out", "")?);
+    for id in ["once", "loop"] {
+        bus.send(Draft::new("in").id(id), 0)?;
+    }
+
+    let _once = inputs.next(LONG)?;
+    bus.send(Draft::new("out").id("after next"), 0)?;
+    let mut kept = Vec::new();
+    for event in inputs.into_iter().take(1) {
+        bus.publish("out", None)?;
+        kept.push(event);
+    }
+    bus.send(Draft::new("out").id("after the loop"), 0)?;
+    for id in ["after next", "loop", "after the loop"] {
+        assert_eq!(outputs.next(LONG)?.unwrap().correlation(), id);
+    }
+    Ok(())
 }

@@ -98,7 +98,7 @@ export function showTrace({ id = '' }) {
     say('trace-what', at ? summaryOf(steps) : id ? 'Searching …' : 'Enter a correlation id.');
     patch('trace-events', ...steps.map((step) => rowOf(step, Date.parse(steps[0].event.timestamp))));
     patch('trace-notes', ...warnings.map((text) => note(text, 'error')), at && make('p', { className: 'remark' },
-        `Result of ${time(at)}. An event is shown under its cause if its publisher has correlation.inherit=yes. `,
+        `Result of ${time(at)}. Each event is shown under its cause. `,
         button('Search again', null, () => load(current))));
 }
 
