@@ -162,6 +162,9 @@ def is_loss_excused(run: Run, subs: list[Subscription], event: Event) -> bool:
         return bool(gaps) or not any(must_notice_rollback(run, sub, event) for sub in subs)
     if not run.trims[run.partitions[event.type]]:
         return True  # It vanished without a fault, which acknowledged-is-kept reports.
+    if was_trimmed(run, event) and any(gap.cause == "trimmed" and failover.promoted < gap.at < failover.end
+                                       for gap in gaps for failover in run.failovers if failover.unobserved):
+        return True  # The old master may have trimmed it first.
     # A reader reports a rollback first, and reads the remaining history one round trip later.
     return any(retention_passed(run, event, gap.at + (READ_SECONDS if gap.cause == "rolled-back" else 0))
                for gap in gaps)

@@ -406,6 +406,8 @@ class Injector:
                 linger = any(extra.kind == "linger" for extra in fault.extras)
                 self.sleep(LINGER_SECONDS if linger else fault.seconds / 2)
                 self.history.record_old_master(old, "0", kept["0"])
+            else:
+                self.journal.write("unobserved")
         self.topology.rejoin(shard)
         old.configure("min-replicas-to-write", 0)
         self.journal.write("replaced", fault.how)

@@ -212,6 +212,7 @@ class Failover:
     silent: float = inf  # the old master was killed or stopped
     promoted: float = inf
     end: float = inf  # the old master could no longer accept events
+    unobserved: bool = False  # the old master ran again, and stepped down before the test could read its history
     stale: list[Event] = field(default_factory=list)  # what only the old master had when it was demoted
     kept: dict[str, Position] = field(default_factory=dict)  # the replica's newest position in each partition
 
@@ -367,6 +368,9 @@ class JournalReader(Reader):
 
     def on_silent(self) -> None:
         self.run.failovers[-1].silent = self.at
+
+    def on_unobserved(self) -> None:
+        self.run.failovers[-1].unobserved = True
 
     def on_replaced(self, how: str) -> None:
         failover = self.run.failovers[-1]

@@ -431,6 +431,8 @@ CASES: list[tuple[str, list[str], str]] = [
                                    "journal 3.2 trimmed 0 3100-3", gap(2.5, 3.1, "trimmed", at=3.3)] + ROLLBACK, ""),
     ("only the old master had trimmed an event", TRIMMED_LATER + ["journal 3.9 trimmed 0 3000-2"], ""),
     ("neither master had trimmed an event", TRIMMED_LATER, "remote-delivery"),
+    ("an unobserved master may have", TRIMMED_LATER + ["journal 3.7 promoted", "journal 3.9 unobserved"], ""),
+    ("it had not resumed yet", TRIMMED_LATER + ["journal 3.85 promoted", "journal 3.9 unobserved"], "remote-delivery"),
     ("a gap without a fault", [gap(1, 4, "trimmed")], "gaps-have-a-cause"),
     ("closing ends a recovery", [MODE_CHANGE, gap(4, 5, "limit")] + closed("c.1", 6), ""),
     ("a recovery ends without closing", [MODE_CHANGE, gap(4, 5, "limit")], "gaps-have-a-cause"),
