@@ -119,7 +119,7 @@ def is_unprotected(run: Run, event: Event, failover: Failover, stored: float) ->
     if "publish.replicas" in settings:
         return False
     # A small outbox has no free space for the window.
-    window = 0 if "outbox.events" in settings else int(settings.get("failover.window", "3s").rstrip("s"))
+    window = 0 if "outbox.events" in settings else int(settings.get("failover.window", "60s").rstrip("s"))
     left = window - WINDOW_MARGIN - (min(failover.silent, failover.end) - stored)
     return left < 0 or not window or not (has_file(event.publisher) or could_resend(run, event, failover)) \
         or left < failover.end - failover.silent and left < resumed_seconds(run, event, failover)

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from fleet import Fleet
 from history import History
 from logs import CONFLICT_WARNINGS
-from plan import CONSUMERS, PAID, PATTERN, SHARED, SHARERS, Fault
+from plan import BULK, CONSUMERS, PAID, PATTERN, SHARED, SHARERS, Fault
 from proxy import Proxy
 from rules_honesty import warning_ticks
 from rules_jobs import RECOVERY_SECONDS
@@ -49,6 +49,8 @@ class Injector:
             self.fleet.clocks[fault.target].step(fault.step)
         elif fault.kind == "slowdown":
             self.slow_down(fault)
+        elif fault.kind == "flood":
+            self.flood(fault)
         elif fault.kind == "join":
             self.join(fault)
         elif fault.kind == "downtime":
@@ -141,6 +143,12 @@ class Injector:
         for role in SHARERS:
             self.fleet.send(role, "slow 0")
 
+    def flood(self, fault: Fault) -> None:
+        """Returns when the last publish call has."""
+        before = self.fleet.log(fault.target).count(b" done flood\n")
+        self.fleet.send(fault.target, f"flood {BULK} {fault.how}")
+        self.fleet.await_line(fault.target, b" done flood\n", count=before + 1)
+
     def join(self, fault: Fault) -> None:
         """Running processes add a subscription, which their successors have too."""
         roles = fault.target.split(",")
@@ -222,6 +230,8 @@ class Injector:
                 for extra in fault.extras:
                     if extra.kind in PROCESS_FAULTS:
                         overlapping.enter_context(self.process_fault(extra))
+                    elif extra.kind == "flood":
+                        self.flood(extra)
 
             self.journal.write("outage")
             actions = {"failover": self.failover, "maxmemory": self.maxmemory, "disconnect": self.disconnect,

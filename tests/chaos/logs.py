@@ -20,7 +20,7 @@ Position = tuple[int, int]
 Span = tuple[float, float]
 
 ACKED, EXPIRED, EVICTED, FAILED, UNKNOWN = 1, 3, 4, 5, 6
-EFULL = -5
+EFULL, EPARTIAL = -5, -19
 CONNECTED_MODE = 2
 STALL_SECONDS = 0.4  # without a tick; a process ticks ten times a second
 SHARED_KINDS = ("durable", "leader", "group", "claim")
@@ -95,6 +95,7 @@ class Event:
     thread: str
     delay: float
     result: int | None = None  # of the publish call
+    failure: str = ""  # its error message
     returned: float = inf
     reports: list[tuple[float, int]] = field(default_factory=list)
     error: int = 0  # of its last report
@@ -107,6 +108,22 @@ class Event:
     @property
     def accepted(self) -> bool:
         return self.result is not None and self.result >= 0
+
+    @property
+    def missed_redis(self) -> bool:
+        return self.result == EPARTIAL and "missed by Redis" in self.failure
+
+    @property
+    def accepted_for_redis(self) -> bool:
+        return self.accepted or self.result == EPARTIAL and not self.missed_redis
+
+    def missed(self, sub: Subscription) -> bool:
+        """The message names a few subscriptions by their patterns, and counts the rest."""
+        named = re.search(r"the subscription to (.*?)( and \d+ more)? \(", self.failure)
+        return self.result == EPARTIAL and bool(named and (named[2] or sub.pattern in named[1].split(", ")))
+
+    def accepted_for(self, sub: Subscription) -> bool:
+        return self.accepted or self.result == EPARTIAL and not self.missed(sub)
 
     @property
     def outcome(self) -> int | None:
@@ -237,6 +254,7 @@ class Key:
 @dataclass
 class Run:
     clock: float = 0  # Unix time minus monotonic time
+    defaults: bool = False  # no process has a setting that the topology does not need
     processes: dict[str, Process] = field(default_factory=dict)
     events: dict[str, Event] = field(default_factory=dict)
     partitions: dict[str, str] = field(default_factory=dict)  # by type
@@ -316,6 +334,9 @@ class Reader:
 class JournalReader(Reader):
     def on_clock(self, microseconds: str) -> None:
         self.run.clock = int(microseconds) / 1e6
+
+    def on_defaults(self) -> None:
+        self.run.defaults = True
 
     def on_partition(self, event_type: str, partition: str) -> None:
         self.run.partitions[event_type] = partition
@@ -483,6 +504,9 @@ class ProcessReader(Reader):
 
     def on_published(self, event_id: str, result: str) -> None:
         self.run.events[event_id].result, self.run.events[event_id].returned = int(result), self.at
+
+    def on_failed(self, event_id: str, *words: str) -> None:
+        self.run.events[event_id].failure = " ".join(words)
 
     def on_report(self, event_id: str, outcome: str, error: str, position: str) -> None:
         self.run.events[event_id].error = int(error)

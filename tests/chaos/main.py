@@ -6,7 +6,7 @@ from pathlib import Path
 
 from facts import rollbacks
 from logs import read_run
-from plan import TOPOLOGIES, make_plan, topology_of
+from plan import ALL_STARTS, TOPOLOGIES, make_plan, topology_of
 from run import run_plan
 from seeds import PROGRAMS, SeededTest, main
 from system import RELEASE, SetupError
@@ -29,6 +29,9 @@ def report(folder: Path) -> bool:
 
 def run_seed(seed: int, library: str, folder: Path) -> bool:
     plan = make_plan(seed)
+    if library == RELEASE:
+        for role in plan.roles.values():
+            role.released_starts = ALL_STARTS
     (folder / "plan").write_text(str(plan))
     try:
         run_plan(plan, folder, PROGRAMS[library], PROGRAMS[RELEASE])

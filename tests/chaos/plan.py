@@ -10,16 +10,20 @@ FIRST_PROXY_SEED = 10 ** 8  # Lower seeds lack the last one.
 FIRST_OPERATIONS_SEED = 20000  # Lower seeds, which CI runs, lack the long faults of add_operations().
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
-QUOTE, SHARED, RARE, COMMON = "quote.get", "image.resize", "alarm.raised", "meter.read"
+QUOTE, SHARED, RARE, COMMON, BULK = "quote.get", "image.resize", "alarm.raised", "meter.read", "stock.counted"
 # The types of each chain's stages, by the kind of its subscriptions.
 CHAINS = {kind: [f"chain.{kind}.{stage}" for stage in (1, 2, 3)] for kind in ("group", "claim", "durable", "leader")}
 TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE, SHARED, RARE, COMMON,
-         *(event_type for stages in CHAINS.values() for event_type in stages))
+         BULK, *(event_type for stages in CHAINS.values() for event_type in stages))
 PATTERN, RARE_PATTERN, FORBIDDEN_PATTERN = "order.*", "alarm.*", "secret.*"
 JOB_PATTERNS = {RETRIED: "mail.*", OPERATED: "row.*", LIMITED: "file.*"}
 PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
 SHARERS = ("s1", "s2")
+ALL_STARTS = 99
 FAULT_SECONDS = 8
+LONG_OUTAGE_SECONDS, LONG_LAG_SECONDS = 65, 5
+# The number and size of the events that exceed the backlog of the subscription "bulk", and the default outbox.bytes.
+BACKLOG_FLOOD, OUTBOX_FLOOD = "1000 16", "50 900000"
 
 # The probability of each feature.
 FEATURES = {
@@ -33,6 +37,9 @@ JOB_FEATURES = {"retries": 0.6, "timeouts": 0.35, "pause": 0.25, "purge": 0.25, 
 EXPLICIT_SEEDS = (0, 2, 4)  # modulo 5: these also use ack=explicit
 # Some runs on one server have no history, and then only these features.
 WITHOUT_HISTORY = ("dropping", "relay", "requests", "coalescing", "small-outbox", "mixed-sizes", "acl", "wire-formats")
+# The features that need no setting.
+WITH_DEFAULTS = ("lagging", "dropping", "replay", "durable", "leader", "group", "ordered-group", "claim", "relay",
+                 "scheduled", "requests", "mixed-sizes", "acl")
 WIRE_FORMATS = ({"wire.format": "cloudevents"}, {"wire.time": "unix", "wire.data": "payload"},
                 {"wire.attributes": "beside", "wire.time": "unix-float"})
 
@@ -108,12 +115,19 @@ def topology_of(seed: int) -> str:
     return TOPOLOGIES[seed % (3 if seed < FIRST_UNSHARDED_SEED else 4)]
 
 
+def keeps_defaults(seed: int) -> bool:
+    """One of each three seeds. Its place rotates, so that it meets every topology."""
+    return (seed + seed // 3) % 3 == 0
+
+
 class Planner:
     def __init__(self, seed: int) -> None:
         self.seed, self.random, self.topology = seed, Random(seed), topology_of(seed)
         impossible = {"single": "replicas", "cluster": "ordered-group"}.get(self.topology)
         self.features = [name for name, p in FEATURES.items() if self.chance(p) and name != impossible]
-        if self.topology == "single" and self.chance(0.12):
+        if keeps_defaults(seed):
+            self.features = ["defaults"] + [name for name in self.features if name in WITH_DEFAULTS]
+        elif self.topology == "single" and self.chance(0.12):
             self.features = ["no-history"] + [name for name in self.features if name in WITHOUT_HISTORY]
         self.roles: dict[str, Role] = {}
 
@@ -133,7 +147,7 @@ class Planner:
         self.add_broadcast_subscriptions()
         self.add_shared_subscriptions()
         faults = self.faults()
-        if "no-history" not in self.features:
+        if not {"no-history", "defaults"} & {*self.features}:
             self.features += [name for name, p in JOB_FEATURES.items() if self.chance(p)]
             self.add_jobs()
             if "dedup" in self.features:
@@ -141,7 +155,9 @@ class Planner:
         if self.seed % 5 in EXPLICIT_SEEDS:
             self.features.append("explicit")
             self.use_explicit_completion()
-        if "no-history" not in self.features:
+        if "defaults" in self.features:
+            self.use_defaults(faults)
+        elif "no-history" not in self.features:
             self.extend(faults)
             if self.seed >= FIRST_OPERATIONS_SEED:
                 self.add_retries_and_late_group(faults)
@@ -158,6 +174,29 @@ class Planner:
             self.features.append(feature)
         return feature in self.features
 
+    def use_defaults(self, faults: list[Fault]) -> None:
+        """Removes all settings, and adds the faults in which careless defaults would lose events."""
+        if self.draws("chained", 0.5):
+            self.add_chains(faults)
+        self.roles["b1"] = Role({})
+        if self.chance(0.5):
+            self.subscribe(["b1"], "bulk", BULK, "", 1, queue="size=200")
+        else:
+            self.subscribe(["b1"], "bulk", BULK, "deliver=workers key=all size=200", 1)
+        for role in self.roles.values():
+            role.settings.clear()
+
+        faults.insert(self.random.randint(1, len(faults)), Fault("flood", "b1", how=BACKLOG_FLOOD))
+        failovers = [fault for fault in faults if fault.kind == "failover"]
+        if failovers and self.draws("long-lag", 0.7):
+            failovers[0].lag = LONG_LAG_SECONDS
+        outage = "kill-server" if self.topology == "single" else "stop-server"
+        if self.draws("long-outage", 0.3):
+            faults.insert(self.random.randint(1, len(faults)), Fault(outage, PAID, LONG_OUTAGE_SECONDS))
+        # One partition could not hold these events. They come last, because they displace the failover window.
+        if self.topology != "cluster" and self.draws("full-outbox", 0.5):
+            faults.append(Fault(outage, BULK, 1, extras=[Fault("flood", "b1", how=OUTBOX_FLOOD)]))
+
     def extend(self, faults: list[Fault]) -> None:
         if self.draws("group-requests", 0.4):
             self.add_group_requests()
@@ -165,6 +204,10 @@ class Planner:
             link = Link("127.0.0.2", self.random.randint(20, 100))
             for name in self.some(PUBLISHERS + CONSUMERS, 6):
                 self.roles[name].link = link
+        if "small-outbox" in self.features and self.draws("kept-outbox", 0.5):
+            for role in self.roles.values():
+                if not role.released_starts:  # The release's default drops events.
+                    role.settings.pop("outbox.full", None)
         # A large event would exceed the limit by itself.
         if {"small-history", "mixed-sizes"} & {*self.features} == {"small-history"} and self.draws("byte-limit", 0.6):
             for role in self.roles.values():
@@ -277,7 +320,7 @@ class Planner:
                 role.settings["failover.window"] = self.pick("0", "3s", "3s", "3s", "20s", "20s", "20s")
         if "released" in self.features:
             for name in self.random.sample(sorted(self.roles), 2):
-                self.roles[name].released_starts = self.random.choice((1, 99))
+                self.roles[name].released_starts = self.random.choice((1, ALL_STARTS))
 
     def add_publisher(self, name: str) -> None:
         role = self.roles[name]

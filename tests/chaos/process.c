@@ -22,6 +22,8 @@
  *                 KIND: pause (and resume, repeatedly), purge (also while paused) or limit (once)
  *   resume, pause
  *   burst TYPE    publishes BURST_EVENTS events at once
+ *   flood TYPE COUNT BYTES
+ *                 publishes so many events of this size at once
  *   send TYPE FIRST COUNT
  *                 publishes the items with these numbers
  *   long TYPE     publishes an event with a key of its own, whose handler runs until "hurry"
@@ -202,6 +204,13 @@ static void record_publish(const evbus_event *event, const char *kind, int delay
            number_of(event) % KEYS, thread == getpid() ? 0 : thread, delay_ms);
 }
 
+static void record_result(const evbus_event *event, int result)
+{
+    if (result < 0)
+        record("failed %s %s", evbus_event_id(event), evbus_last_error());
+    record("published %s %d", evbus_event_id(event), result);
+}
+
 static void publish(const char *kind, const char *type, size_t size)
 {
     evbus_event *event = new_event(type, size);
@@ -223,7 +232,7 @@ static void publish(const char *kind, const char *type, size_t size)
         if (result < 0)
             free(id);
     }
-    record("published %s %d", evbus_event_id(event), result);
+    record_result(event, result);
     if (result >= 0 && delay_ms && number % CANCEL_EVERY == 0)
         cancel(event);
     evbus_event_unref(event);
@@ -240,7 +249,7 @@ static void forward(const struct subscription *s, const evbus_event *input)
         require(!s->explicit || evbus_event_set_cause(event, input) == 0, "setting the cause");
         record_publish(event, "follow-up", 0);
         record("follows %s %s %s", s->name, evbus_event_id(input), evbus_event_id(event));
-        record("published %s %d", evbus_event_id(event), evbus_publish_event(bus, event, 0));
+        record_result(event, evbus_publish_event(bus, event, 0));
         evbus_event_unref(event);
     }
 }
@@ -818,6 +827,15 @@ static void burst(const char *type)
         publish("event", type, 8);
 }
 
+static void flood(const char *words)
+{
+    char type[32];
+    int count, bytes;
+    require(sscanf(words, "%31s %d %d", type, &count, &bytes) == 3, words);
+    while (count-- > 0)
+        publish("event", type, (size_t)bytes);
+}
+
 /* Returns false when the process is to end. */
 static bool run_command(void)
 {
@@ -839,6 +857,8 @@ static bool run_command(void)
         flowing = !strcmp(verb, "resume");
     else if (!strcmp(verb, "burst"))
         burst(line + used);
+    else if (!strcmp(verb, "flood"))
+        flood(line + used);
     else if (!strcmp(verb, "send"))
         send_items(line + used);
     else if (!strcmp(verb, "sweep"))

@@ -8,7 +8,7 @@ from math import inf
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_loss_excused, is_owed,
                    is_promised, jumps, may_be_lost, met_setback, ordered_groups, overlaps, published_events,
                    retention_passed, rollback_spans, rollbacks, setbacks, stream_of, survived, teams, was_trimmed)
-from logs import ACKED, EFULL, EVICTED, UNKNOWN, Call, Event, Gap, Position, Process, Run, Subscription
+from logs import ACKED, EFULL, EPARTIAL, EVICTED, UNKNOWN, Call, Event, Gap, Position, Process, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
 IN_TRANSIT_SECONDS = 0.25  # A live message on a channel that the process has already can be that old.
@@ -26,8 +26,9 @@ def is_local(sub: Subscription, event: Event) -> bool:
 
 
 def may_drop(sub: Subscription, event: Event) -> bool:
-    """With full=lag, only the process's own events."""
-    return sub.options.get("full", "lag") != "lag" or event.publisher is sub.process and "size" in sub.options
+    """With full=lag, only the release does, and only the process's own events."""
+    return sub.options.get("full", "lag") != "lag" or \
+        sub.process.released and event.publisher is sub.process and "size" in sub.options
 
 
 def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
@@ -39,7 +40,7 @@ def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
         if event in received or not sub.matches(event) or event.cancelled:  # even if a rollback revives it
             continue
         if is_local(sub, event):
-            owed = event.accepted and sub.created < event.at < run.snapshot
+            owed = event.accepted_for(sub) and sub.created < event.at < run.snapshot
         else:
             replayed = sub.options.get("from") == "all" and event.id in run.stored
             owed = is_owed(run, event) and (event.at > sub.confirmed or replayed)
@@ -51,7 +52,9 @@ def local_delivery(run: Run) -> Iterator[Finding]:
     """A local subscriber receives each accepted event, whatever the state of Redis."""
     for sub in unshared(run):
         for event in missed_events(run, sub):
-            if is_local(sub, event) and not may_drop(sub, event):
+            # A stalled subscription reads the history, which may have lost the event.
+            diverted = "size" in sub.options and (rollbacks(run, event) or was_trimmed(run, event))
+            if is_local(sub, event) and not may_drop(sub, event) and not diverted:
                 yield Finding(f"{sub} missed {event.id}", [sub.process], event)
 
 
@@ -150,6 +153,34 @@ def acknowledged_is_kept(run: Run) -> Iterator[Finding]:
             yield Finding(f"the history lacks {event.id}", senders, event)
 
 
+def accepted_is_kept(run: Run) -> Iterator[Finding]:
+    """With the default settings, Redis ends up with each event that a publisher accepted, unless that was killed."""
+    if not run.defaults:
+        return
+    for event in run.events.values():
+        publisher = event.publisher
+        if event.kind == "request" or event.cancelling or event.at + event.delay > run.snapshot:
+            continue
+        # The failover window ends with the process.
+        closed = publisher.closed < run.snapshot and not overlaps(rollback_spans(run), event.at, publisher.closed)
+        if event.accepted_for_redis and (survived(run, publisher) or closed) and event.id not in run.stored:
+            yield Finding(f"the history lacks {event.id}", [publisher], event)
+
+
+def partial_is_true(run: Run) -> Iterator[Finding]:
+    """EVBUS_EPARTIAL names only receivers that could be full, and they do not get the event."""
+    for event in run.events.values():
+        if event.result != EPARTIAL:
+            continue
+        publisher = event.publisher
+        named = [sub for sub in publisher.subs.values() if sub.matches(event) and event.missed(sub)]
+        could_fill = "outbox.events" in publisher.settings or overlaps(run.outages, event.at, event.returned)
+        if not (event.missed_redis or named) or event.reports or \
+                event.missed_redis and (event.id in run.stored or not could_fill) or \
+                named and all(any(call.sub is sub for call in event.calls) for sub in named):
+            yield Finding(f"{event.id} failed with: {event.failure}", [publisher], event)
+
+
 def stored_once(run: Run) -> Iterator[Finding]:
     """Resending never stores an event twice."""
     for event in published_events(run):
@@ -162,7 +193,7 @@ def outcomes_are_reported(run: Run) -> Iterator[Finding]:
     for event in run.events.values():
         publisher, problem = event.publisher, ""
         policy = publisher.settings.get("outbox.full", "")
-        if event.kind == "request" or event.result is None:
+        if event.kind == "request" or event.result in (None, EPARTIAL):
             continue
         if not event.accepted:
             if event.result != EFULL or not policy or event.reports:
@@ -183,7 +214,7 @@ def counters_agree(run: Run) -> Iterator[Finding]:
     """The bus's statistics agree with its delivery reports and gap events."""
     for process in run.processes.values():
         events = [event for event in run.events.values() if event.publisher is process]
-        evicted = sum(event.outcome == EVICTED for event in events)
+        evicted = sum(event.outcome == EVICTED or event.missed_redis for event in events)
         # Follow-ups and requests have no delivery report.
         unreported = sum(event.kind == "follow-up" or event.kind == "request" and (0, event.id) not in event.replies
                          for event in events)
@@ -324,16 +355,26 @@ def no_handler_after_close(run: Run) -> Iterator[Finding]:
                 yield Finding(f"{sub} handled {call.event.id} after it had ended", [sub.process], call.event)
 
 
+def allowed_excess(run: Run, sub: Subscription) -> int:
+    """One event for each publishing thread, or all that a handler on the loop publishes."""
+    if sub.options.get("full", "lag") != "lag":
+        return 0
+    threads = [event.thread for event in run.events.values() if event.publisher is sub.process and sub.matches(event)]
+    on_loop = any(each.action == "relay" and each.options.get("deliver") == "loop"
+                  for each in sub.process.subs.values())
+    return len(threads if on_loop else set(threads))
+
+
 def memory_is_bounded(run: Run) -> Iterator[Finding]:
     """No backlog exceeds its limit."""
     for sub in run.subs:
         default = 1000 if sub.options.keys() & {"group", "durable"} else 100_000
-        if sub.peak > int(sub.options.get("size", default)):
+        if sub.peak > int(sub.options.get("size", default)) + allowed_excess(run, sub):
             yield Finding(f"{sub} queued {sub.peak} events", [sub.process])
     for process in run.processes.values():
         limit = int(process.settings.get("outbox.events", 100000))
         # With drop-oldest, publishers may add an eighth until the loop has dropped the oldest.
-        slack = limit // 8 if process.settings.get("outbox.full", "drop-oldest") == "drop-oldest" else 0
+        slack = limit // 8 if process.settings.get("outbox.full") == "drop-oldest" else 0
         slack += limit * len(process.overflows)  # Each such subscription may then fill the outbox by itself.
         if rollback_spans(run) and any(event.kind == "follow-up" and event.publisher is process
                                        for event in run.events.values()):

@@ -15,7 +15,7 @@ Bounds = tuple[float, float]
 
 SETTLING_TICKS = 30  # for a result or a timeout to be counted
 REFUSED_TICKS = 30  # to notice a closed connection and fail to open another; the backoff is at most a second
-SILENT_TICKS = 200  # longer than any takeover
+SILENT_TICKS, DEFAULT_SILENT_TICKS = 200, 800  # longer than any takeover, with the plans' settings and without
 REPLICATION_SECONDS = 1  # by which a replica on a busy machine may lag before it is cut off
 EXHAUSTED_REASON = "all attempts are used up"  # of a job that had no attempt left when it reached the member
 METRICS = {"received": ("events_received_total", "redis"), "replayed": ("events_received_total", "history"),
@@ -28,7 +28,7 @@ def count_between(times: list[float], first: float, last: float) -> int:
 
 
 def heartbeat_ticks(settings: dict[str, str]) -> int:
-    interval = settings.get("redis.ping.interval", "1s")
+    interval = settings.get("redis.ping.interval", "5s")
     return int(interval[:-2]) // 100 if interval.endswith("ms") else int(interval[:-1]) * 10
 
 
@@ -226,10 +226,11 @@ def is_healthy_too_long(run: Run, team: Team, sub: Subscription, first: float, l
     if sub.kind == "group" and any(count_between(healthy, max(first, begin), min(last, end)) >= REFUSED_TICKS
                                    for begin, end in run.refusals):
         return True
-    if count_between(healthy, first, last) < SILENT_TICKS:
+    limit = DEFAULT_SILENT_TICKS if run.defaults else SILENT_TICKS
+    if count_between(healthy, first, last) < limit:
         return False
     troubles = [span for process in members(team) for span in troubles_of(run, process)]
-    return sum(first < at < last and not overlaps(troubles, at, at) for at in healthy) >= SILENT_TICKS
+    return sum(first < at < last and not overlaps(troubles, at, at) for at in healthy) >= limit
 
 
 def stalled_is_not_healthy(run: Run) -> Iterator[Finding]:

@@ -18,8 +18,13 @@ TOPOLOGY_CLASSES = {"single": Topology, "sentinel": Sentinel, "cluster": Cluster
                     "proxy": Proxy}
 # The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group's feeder.
 PATIENCE_SECONDS = 20
+DEFAULT_RECLAIM_SECONDS = 60
 DRAIN_SECONDS = 300  # On a slow link, a group that is ordered by type finishes only ten events a second.
 ACTIVITY = (b" end ", b" report ", b" offered ")
+
+
+def patience_of(plan: Plan) -> int:
+    return PATIENCE_SECONDS + DEFAULT_RECLAIM_SECONDS * ("defaults" in plan.features)
 
 
 def drain(fleet: Fleet, history: History, patience: float) -> bool:
@@ -52,7 +57,7 @@ def measure_idle_rate(fleet: Fleet, history: History) -> None:
 
 def await_rest(fleet: Fleet, history: History) -> None:
     """Handled jobs may still await their acknowledgement or a takeover, so the first second need not be idle."""
-    for _ in range(PATIENCE_SECONDS):
+    for _ in range(patience_of(fleet.plan)):
         began, before = time.monotonic(), history.topology.count_commands()
         time.sleep(1)
         commands = history.topology.count_commands() - before
@@ -96,7 +101,7 @@ def exercise(fleet: Fleet, history: History) -> None:
     fleet.broadcast("pause")
     fleet.broadcast("hurry")
     journal.write("healed")
-    drained = drain(fleet, history, PATIENCE_SECONDS)
+    drained = drain(fleet, history, patience_of(fleet.plan))
     journal.write("probing", "drained" if drained else "stalled")
     fleet.broadcast("probe")
     drained = drain(fleet, history, PATIENCE_SECONDS if drained else PATIENCE_SECONDS / 4)
@@ -109,6 +114,8 @@ def exercise(fleet: Fleet, history: History) -> None:
 
 def run_plan(plan: Plan, folder: Path, current: Path, released: Path) -> None:
     journal = Journal(folder)
+    if "defaults" in plan.features:
+        journal.write("defaults")
     clock_steps = "server-clock" in plan.features or "downtime" in plan.features
     topology = TOPOLOGY_CLASSES[plan.topology](folder, "acl" in plan.features, clock_steps)
     fleet = Fleet(plan, journal, topology.settings, current, released)

@@ -25,6 +25,8 @@ journal 0 partition t.a 0
 journal 0 start p.1 current
 journal 0 start c.1 current
 journal 0 start d.1 current
+c.1 0 setting redis.ping.interval 1s
+d.1 0 setting redis.ping.interval 1s
 p.1 2 publish p.1:1 event t.a 0 0 0
 p.1 2.01 published p.1:1 3
 p.1 2.02 report p.1:1 1 0 2000-1
@@ -104,6 +106,7 @@ OVERTAKEN = ["-plain p.1:2", "p.1 0 setting outbox.file f", *killed("p.1", 3.05)
 SKIPPED = [gap(2.5, 3.1, "trimmed", at=3.3)]
 # The new master has p.1:1, which the subscription has reported as trimmed, until long after the failover.
 TRIMMED_LATER = ["-plain p.1:1", gap(1, 2.5, "trimmed", at=3.8), *ROLLBACK, "journal 4.6 trimmed 0 2000-1", *TRIMMED]
+UNOBSERVED = TRIMMED_LATER + ["journal 3.9 unobserved", "journal 4.1 replaced stop"]
 LEADER_REPEATS = ["journal 2.15 cut", "journal 3.6 silent", "journal 4 replaced kill"] + \
     closed("c.1", 8) + call("d.1", 9, "leader", 1, 8)
 LATE_REREAD_GAP = ["journal 2.15 outage", "journal 4.5 repaired",
@@ -412,7 +415,41 @@ OPTION_CASES: list[tuple[str, list[str], str]] = [
     ("a late group reorders stored events", late(2, 1), "order"),
 ]
 
+
+def unreported(result: int, message: str = "") -> list[str]:
+    """An event of a type to which only its publisher subscribes, published in an outage."""
+    return ["journal 0 partition u 0", "journal 4.9 outage", "journal 6 repaired", "p.1 5 publish p.1:3 event u 0 0 0",
+            f"p.1 5 failed p.1:3 {message}", f"p.1 5 published p.1:3 {result}", *subscribe("p.1", "own", "", "u")]
+
+
+DEFAULTS = ["journal 0 defaults"]
+HANDLED_LOCALLY = ["p.1 5.1 begin own p.1:3 u - - 1", "p.1 5.1 end own p.1:3 0"]
+IN_HISTORY = ["journal 17.1 stored p.1:3 6000-3"]
+NOT_FOR_REDIS = unreported(-19, "the event was missed by Redis (the outbox is full)")
+NOT_FOR_OWN = unreported(-19, "the event was missed by the subscription to t.*, u (a full backlog)")
+FULL_BACKLOG = subscribe("p.1", "own", "size=1") + call("p.1", 2.1, "own", 1) + call("p.1", 3.1, "own", 2)
+DEFAULTS_CASES: list[tuple[str, list[str], str]] = [
+    ("a good run with defaults", DEFAULTS, ""),
+    ("defaults let an event expire", DEFAULTS + unreported(2) + HANDLED_LOCALLY + ["p.1 7 report p.1:3 3 -3 -"],
+     "accepted-is-kept outcomes-are-reported"),
+    ("defaults lose an event in a failover", DEFAULTS + LOST, "acknowledged-is-kept accepted-is-kept"),
+    ("its publisher was killed", DEFAULTS + LOST + killed("p.1", 3.4), ""),
+    ("it closed before the failover", DEFAULTS + LOST + closed("p.1", 3.2), ""),
+    ("closing abandons an event", DEFAULTS + unreported(2) + HANDLED_LOCALLY + closed("p.1", 7) +
+     ["p.1 7.05 report p.1:3 6 -7 -"], "accepted-is-kept"),
+    ("a call reports a full outbox", DEFAULTS + NOT_FOR_REDIS + HANDLED_LOCALLY, ""),
+    ("a local subscriber misses that event too", DEFAULTS + NOT_FOR_REDIS, "local-delivery"),
+    ("Redis has it after all", NOT_FOR_REDIS + HANDLED_LOCALLY + IN_HISTORY, "partial-is-true"),
+    ("a call reports a full backlog", DEFAULTS + NOT_FOR_OWN + IN_HISTORY, ""),
+    ("Redis misses that event too", DEFAULTS + NOT_FOR_OWN, "accepted-is-kept"),
+    ("the subscriber gets it after all", NOT_FOR_OWN + IN_HISTORY + HANDLED_LOCALLY, "partial-is-true"),
+    ("a publishing thread exceeds a backlog", FULL_BACKLOG + ["p.1 19 counters own 0 2"], ""),
+    ("it does by two events", FULL_BACKLOG + ["p.1 19 counters own 0 3"], "memory-is-bounded"),
+    ("a call names no receiver", unreported(-19, "no room") + IN_HISTORY + HANDLED_LOCALLY, "partial-is-true"),
+]
+
 CASES: list[tuple[str, list[str], str]] = [
+    *DEFAULTS_CASES,
     *OPTION_CASES,
     *JOB_CASES,
     *HONESTY_CASES,
@@ -431,8 +468,8 @@ CASES: list[tuple[str, list[str], str]] = [
                                    "journal 3.2 trimmed 0 3100-3", gap(2.5, 3.1, "trimmed", at=3.3)] + ROLLBACK, ""),
     ("only the old master had trimmed an event", TRIMMED_LATER + ["journal 3.9 trimmed 0 3000-2"], ""),
     ("neither master had trimmed an event", TRIMMED_LATER, "remote-delivery"),
-    ("an unobserved master may have", TRIMMED_LATER + ["journal 3.7 promoted", "journal 3.9 unobserved"], ""),
-    ("it had not resumed yet", TRIMMED_LATER + ["journal 3.85 promoted", "journal 3.9 unobserved"], "remote-delivery"),
+    ("an unobserved master may have", UNOBSERVED + ["journal 3.7 promoted"], ""),
+    ("it had not resumed yet", UNOBSERVED + ["journal 3.85 promoted"], "remote-delivery"),
     ("a gap without a fault", [gap(1, 4, "trimmed")], "gaps-have-a-cause"),
     ("closing ends a recovery", [MODE_CHANGE, gap(4, 5, "limit")] + closed("c.1", 6), ""),
     ("a recovery ends without closing", [MODE_CHANGE, gap(4, 5, "limit")], "gaps-have-a-cause"),
@@ -575,8 +612,11 @@ def main() -> bool:
         "every rule has a case": {rule for _, _, rules in CASES for rule in rules.split()} == {*RULES},
         "a seed always gives the same plan": all(make_plan(seed) == make_plan(seed) for seed in range(300)),
         "most seeds run no release": sum("released" in make_plan(seed).features for seed in range(300)) < 120,
+        "a third of the seeds have no settings": sum(
+            not any(role.settings for role in make_plan(seed).roles.values()) for seed in range(300)) == 100,
         "a seed of check-chaos has chains": "chained" in make_plan(21).features,
-        "a seed of check-chaos has a rare type": "summaries" in make_plan(100000004).features,
+        "a seed of check-chaos has a rare type": "summaries" in make_plan(100000045).features,
+        "a seed of check-chaos fills the default outbox": "full-outbox" in make_plan(100000004).features,
         "the journal has what the old master trimmed": records_old_masters_trimming(),
     }
     for title, edits, rule in CASES:

@@ -20,7 +20,7 @@ Rule = Callable[[Run], Iterator[Finding]]
 EVENTUAL_RULES: list[Rule] = [
     delivery.progress, delivery.acknowledged_is_kept, delivery.local_delivery, delivery.remote_delivery,
     shared.durable_delivery, shared.leader_delivery, shared.group_delivery, shared.claim_delivery,
-    delivery.scheduled_once, jobs.job_delivery, jobs.published_once, chains.chain_delivery,
+    delivery.scheduled_once, jobs.job_delivery, jobs.published_once, chains.chain_delivery, delivery.accepted_is_kept,
 ]
 # Then it waits for these.
 RESTING_RULES: list[Rule] = [redis.returns_to_idle, redis.keys_are_bounded, honesty.figures_are_true]
@@ -42,7 +42,7 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     shared.fencing_tokens, jobs.retries_keep_their_delay, jobs.attempts_are_counted, jobs.letters_tell_why,
     jobs.hung_jobs_time_out, jobs.pause_holds, jobs.purge_removes_backlog, jobs.limit_is_true, *RESTING_RULES,
     honesty.counts_are_true, honesty.stalled_is_not_healthy, honesty.conflicts_are_reported,
-    sharing.no_idling_beside_work, shared.retries_in_place, honesty.loss_reports_are_true,
+    sharing.no_idling_beside_work, shared.retries_in_place, honesty.loss_reports_are_true, delivery.partial_is_true,
 ]}
 
 
