@@ -104,17 +104,21 @@ static void run_rounds(struct evb_loop *loop)
     }
 }
 
-static _Thread_local int turning_here; /* loops that are in a turn on this thread */
+static _Thread_local struct {
+    int loops;           /* that are in a turn on this thread */
+    unsigned generation; /* of forks: a child's thread runs none of its parent's loops */
+} turning_here;
 
 bool evb_loop_any_turns_here(void)
 {
-    return turning_here > 0;
+    return turning_here.loops > 0 && turning_here.generation == evb_fork_generation();
 }
 
 void evb_loop_begin(struct evb_loop *loop)
 {
     if (loop->depth++ == 0) {
-        turning_here++;
+        turning_here.loops = evb_loop_any_turns_here() ? turning_here.loops + 1 : 1;
+        turning_here.generation = evb_fork_generation();
         atomic_store_explicit(&loop->thread, pthread_self(), memory_order_relaxed);
         atomic_store(&loop->asleep, 0);
         loop->late = loop->crowded = loop->lingers = false;
@@ -142,7 +146,7 @@ void evb_loop_end(struct evb_loop *loop)
     }
     run_rounds(loop);
     end_round(loop);
-    turning_here--;
+    turning_here.loops--;
     loop->slept_us = evb_clock_mono_us();
     /* From here a post that finds the inbox empty wakes the loop; what came before is seen here. */
     atomic_store(&loop->asleep, 1);

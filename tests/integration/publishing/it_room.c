@@ -628,7 +628,7 @@ END_TEST
 
 START_TEST(call_that_alone_overflows_the_outbox_is_buried)
 {
-    warning = "outbox.bytes, or let the call wait: set a long publish.wait";
+    warning = "outbox.bytes, or let the call wait: use deliver=workers";
     flags = _i ? EVBUS_NO_HISTORY : 0;
     fan_out = 50;
     start(workers[0], target = open_bus(server, "outbox.full", "reject"));
