@@ -27,8 +27,8 @@ bool evb_backpressure_is_full(evbus_sub *sub);
 struct evb_fill evb_backpressure_fill(evbus_sub *sub);
 /* Whether this thread runs the subscription's handler, or takes events from its queue. */
 bool evb_backpressure_is_consumer(const struct evb_thread *thread, const evbus_sub *sub);
-/* Waits for a moment, unless there was a wake-up since `wakes` was read. False: all workers would be
- * waiting for a worker. */
+/* Waits for a moment, unless there was a wake-up since `wakes` was read. False: all workers would
+ * be waiting for a worker. */
 bool evb_backpressure_pause(struct evbus *bus, const evbus_event *event, bool needs_worker,
                             unsigned wakes);
 

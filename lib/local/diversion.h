@@ -1,10 +1,10 @@
 /*
  * diversion.h - local events that a full backlog does not take when they are published.
  *
- * A stored event is diverted: the subscription gets it from Redis, like an event of another process,
- * and so can read it from the history. While some are on their way, later stored events are
- * diverted too, which keeps their order. Redis returns all of the bus's events, so the subscription
- * has a list of the sequence numbers that it is owed. Any other event is missed.
+ * A stored event is diverted: the subscription gets it from Redis, like an event of another
+ * process, and so can read it from the history. While some are on their way, later stored events
+ * are diverted too, which keeps their order. Redis returns all of the bus's events, so the
+ * subscription has a list of the sequence numbers that it is owed. Any other event is missed.
  */
 #ifndef EVB_DIVERSION_H
 #define EVB_DIVERSION_H
@@ -42,8 +42,8 @@ bool evb_skips_divert(const struct evb_skips *skips); /* whether any is diverted
 void evb_skips_number(struct evb_skips *skips, uint64_t seq);
 /* Whether the bus's own event with this number was diverted, and has not been delivered yet. */
 bool evb_diversion_has(const evbus_sub *sub, int partition, uint64_t seq);
-/* Ends the diversion of that event. Earlier ones that have not arrived are lost, which the outbox or
- * a gap has reported. */
+/* Ends the diversion of that event. Earlier ones that have not arrived are lost, which the outbox
+ * or a gap has reported. */
 void evb_diversion_pass(evbus_sub *sub, int partition, uint64_t seq);
 
 #endif

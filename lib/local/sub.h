@@ -378,7 +378,7 @@ static inline bool evb_sub_admits(const evbus_sub *sub, unsigned how)
 }
 /* Call it after such an event. True: the backlog is full, and roomy() will follow. Lock held. */
 bool evb_sub_mark_full(evbus_sub *sub);
-/* Counts and reports an event of `size` bytes that its publisher has not delivered for lack of room. */
+/* Counts and reports an event of `size` bytes that its publisher has omitted for lack of room. */
 void evb_sub_miss(evbus_sub *sub, int64_t size);
 /* For hold(), without the lock: so many of what it keeps, or was to keep, were dropped (0: there
  * was no room, and they come again), when an event of `size` bytes arrived (0: none did); it keeps

@@ -5,7 +5,7 @@
 #include "features/claim/claim_event.h"
 #include "features/replay/replay_state.h"
 
-enum { GRACE_MS = 3000 };    /* so that a large window does not delay the successor */    /* so that a large window does not delay the successor */
+enum { GRACE_MS = 3000 };    /* so that a large window does not delay the successor */
 enum { RESERVE_PARTS = 20 }; /* one part of the timeout is for the steps after the handlers */
 
 /* A backlog that has grown beyond its initial size is worked off for a few seconds, or up to that

@@ -15,12 +15,12 @@
 #include "features/replay/caught_up.h"
 #include "features/replay/replay_behind.h"
 #include "features/replay/replay_careful.h"
+#include "features/replay/replay_diverted.h"
 #include "features/replay/replay_final.h"
 #include "features/replay/replay_lag.h"
 #include "features/replay/replay_recovery.h"
 #include "features/replay/replay_resumable.h"
 #include "features/replay/start.h"
-#include "local/diversion.h"
 #include "local/follow_up.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -78,41 +78,13 @@ static void report_oversized(struct evb_replay *replay, const evbus_event *event
     evb_replay_report_gap(replay, (struct evb_gap){EVB_LOSS_TOO_LARGE, why, ms, ms, 1, NULL});
 }
 
-static bool is_diverted(const struct evb_replay *replay, const evbus_event *event, unsigned how)
-{
-    return how & EVB_FROM_SELF && evb_diversion_has(replay->sub, replay->part->number, event->seq);
-}
-
-/* The event goes through the backlog, like the local event that it is. A handler that ran at once
- * would have all that it publishes diverted too. */
-static bool deliver_diverted(const struct delivery *to, evbus_event *event)
-{
-    struct evb_replay *replay = to->replay;
-    struct evbus *bus = bus_of(replay);
-    unsigned how = (to->how & ~(unsigned)EVB_FROM_REDIS) | EVB_FROM_KEPT | EVB_ADMITTED;
-    uint8_t hops = evb_bus_is_open(bus) ? 0 : evb_bus_type_hops(bus, event->type, 0);
-    if (hops > event->hops)
-        event->hops = hops;
-
-    bool taken = true;
-    if (!to->thread)
-        taken = evb_deliver_offer(bus, replay->sub, event, how);
-    else if (evb_bus_is_draining(bus)) /* it reads no history any more */
-        evb_sub_deliver(replay->sub, event, how & ~(unsigned)EVB_GIVEN, to->thread);
-    else
-        taken = evb_sub_offer(replay->sub, event, how, to->thread);
-    if (taken)
-        evb_diversion_pass(replay->sub, replay->part->number, event->seq);
-    return taken;
-}
-
 static bool deliver(evbus_event *event, void *user)
 {
     const struct delivery *to = user;
     struct evb_replay *replay = to->replay;
     evbus_sub *sub = replay->sub;
-    if (is_diverted(replay, event, to->how))
-        return deliver_diverted(to, event);
+    if (evb_replay_is_diverted(replay, event, to->how))
+        return evb_replay_offer_diverted(replay, event, to->how, to->thread);
     if (replay->bookmark)
         return evb_bookmark_offer(replay->bookmark, event, to->how,
                                   evb_progress_is_plausible(&replay->progress, event), to->thread);
@@ -671,7 +643,7 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
         evb_replay_in(sub, evb_partition_of(bus->partition, event->type.ptr, event->type.length));
     struct evb_progress *progress = &replay->progress;
     if (how & EVB_FROM_SELF && sub->extra->unread && evb_sub_wants(sub, how) &&
-        !is_diverted(replay, event, how))
+        !evb_replay_is_diverted(replay, event, how))
         evb_progress_await_own(progress, event);
     if (replay->polls) { /* earlier events may be unread */
         replay->reader.laps.live_events++;
