@@ -185,7 +185,7 @@ static void populate(struct life *life)
             evbus_subscribe(life->bus, patterns[roll(world, 4)], options[i], on_event, life);
     if (roll(world, 2)) {
         evbus_event *event = NULL;
-        life->queue = evbus_queue_open(life->bus, "size=10");
+        life->queue = evbus_queue_open(life->bus, "size=10 full=drop-oldest");
         life->pulled = evbus_queue_subscribe(life->queue, patterns[roll(world, 4)], NULL, 7);
         if (roll(world, 2))
             ck_assert_int_ge(evbus_queue_fd(life->queue), 0);

@@ -40,8 +40,10 @@ static void watch(evbus *opened, const char *cause, const char *remedy)
 
 static void publish(int count)
 {
-    for (int i = 0; i < count; i++)
-        bus_publish(bus, "t", "1");
+    for (int i = 0; i < count; i++) {
+        int rc = evbus_publish(bus, "t", "1");
+        must(rc >= 0 || rc == EVBUS_EPARTIAL);
+    }
 }
 
 /* The bus is still running. */
@@ -78,7 +80,7 @@ static const struct {
     int dropped;
 } outages[] = {
     {"outbox.full", "drop-oldest", "evicted", "the outbox was full", "outbox.events", 90},
-    {"outbox.full", "drop-newest", "evicted", "the outbox was full", "publish.wait", 90},
+    {"outbox.full", "drop-newest", "evicted", "the outbox was full", "outbox.bytes", 90},
     {"outbox.full", "off", "dropped_away", "Redis was unreachable", "outbox.full=off", 100},
 };
 

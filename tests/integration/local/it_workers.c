@@ -365,11 +365,10 @@ START_TEST(accounts_under_load)
         bus_subscribe(bus, "t.*", "deliver=workers size=20 key=attr:key", watch_order, &watch);
     publish_by_two(bus, events, false);
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
-    ck_assert_int_eq(evbus_sub_stat(sub, "delivered") + evbus_sub_stat(sub, "dropped"),
-                     events * PUBLISHERS);
+    ck_assert_int_eq(evbus_sub_stat(sub, "delivered"), events * PUBLISHERS);
     ck_assert_int_eq(atomic_load(&watch.calls), evbus_sub_stat(sub, "delivered"));
     ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 0);
-    ck_assert_int_le(evbus_sub_stat(sub, "peak"), 20);
+    ck_assert_int_le(evbus_sub_stat(sub, "peak"), 20 + PUBLISHERS);
     ck_assert_int_eq(atomic_load(&watch.wrong) + atomic_load(&watch.overlaps), 0);
     bus_end(bus);
 }

@@ -54,11 +54,13 @@ static const struct refusal {
     {"durable=d", "outbox.full", "reject", -1, 2},
     {"durable=d deliver=workers", "publish.wait", "1ms", -1, 2},
     {"leader=l", "outbox.full", "reject", -1, 2},
+    {"durable=d", NULL, NULL, -1, 2},
+    {"group=g retries=0 deliver=workers", NULL, NULL, -1, 2},
     {"durable=d", "outbox.full", "reject", 0, 1}, /* it has dealt with the refusal */
 };
 enum { REFUSALS = sizeof refusals / sizeof *refusals };
 
-static const struct refusal *refusal; /* NULL: publishing must succeed */
+static const struct refusal *refusal; /* NULL: the handler ignores EVBUS_EPARTIAL */
 static struct server *server, *far;
 static evbus *bus, *target; /* `target` gets the follow-ups, and may be `bus` */
 static evbus_sub *sub;
@@ -95,12 +97,12 @@ static int handle(evbus_sub *of, evbus_event *input, void *user)
 {
     (void)of, (void)user;
     int rc = 0;
-    for (int i = 0; i < fan_out && rc >= 0; i++)
+    for (int i = 0; i < fan_out && (rc >= 0 || (rc == EVBUS_EPARTIAL && !refusal)); i++)
         rc = publish(input);
-    must(rc >= 0 || (rc == EVBUS_EFULL && refusal));
+    must(rc >= 0 || rc == EVBUS_EPARTIAL || (rc == EVBUS_EFULL && refusal));
     atomic_fetch_add(&calls_of[strtol(evbus_event_data(input, NULL), NULL, 10)], 1);
     atomic_fetch_add(&calls, 1);
-    return rc < 0 ? refusal->result : 0;
+    return rc < 0 && refusal ? refusal->result : 0;
 }
 
 static void *consume(void *unused)

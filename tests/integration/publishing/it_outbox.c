@@ -235,7 +235,8 @@ START_TEST(limit_of_bytes)
 {
     const int64_t bytes = 256 << 10;
     server = server_plan(false, NULL);
-    bus = server_bus(server, "outbox.bytes", "256KiB", "reconnect.max.retries", "0", NULL);
+    bus = server_bus(server, "outbox.full", "drop-oldest", "outbox.bytes", "256KiB",
+                     "reconnect.max.retries", "0", NULL);
     expect_stat(bus, "connect_errors", 1, SOON);
     for (int n = 1; n <= MOST; n++) {
         ck_assert_int_gt(publish_as(n, 0, 2000, 0), 0);
@@ -275,7 +276,7 @@ START_TEST(limits_are_named)
     expect_words("reject", "the outbox is full: 100 events (outbox.events=100) with ");
     expect_words("reject", " bytes (outbox.bytes=200000) wait");
     bus_end(bus);
-    bus = server_bus(server, "outbox.bytes", "100000", NULL); /* it drops the oldest */
+    bus = server_bus(server, "outbox.full", "drop-oldest", "outbox.bytes", "100000", NULL);
     evbus_event_unref(event);
     event = event_numbered("t", 0, 1, 1000000);
     ck_assert_int_eq(evbus_publish_report(bus, event, 0, on_report, NULL), EVBUS_EFULL);
@@ -347,8 +348,9 @@ static void write_sixty(void)
 START_TEST(written_is_never_dropped)
 {
     server = server_start(NULL);
-    bus = server_bus(server, "outbox.events", "100", "outbox.age", "100ms", "history.enabled",
-                     _i ? "no" : "yes", "redis.ping.timeout", "1h", NULL); /* it stays connected */
+    bus = server_bus(server, "outbox.full", "drop-oldest", "outbox.events", "100", "outbox.age",
+                     "100ms", "history.enabled", _i ? "no" : "yes", "redis.ping.timeout", "1h",
+                     NULL); /* it stays connected */
     expect_connected(bus, SOON);
     write_sixty();
     for (int n = 61; n <= 400; n++) {

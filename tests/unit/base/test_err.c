@@ -7,19 +7,19 @@
 
 START_TEST(every_code_has_a_sentence)
 {
-    for (int code = EVBUS_ESYS; code <= EVBUS_OK; code++) {
+    for (int code = EVBUS_EPARTIAL; code <= EVBUS_OK; code++) {
         const char *text = evbus_strerror(code);
         ck_assert_str_ne(text, "unknown error");
         ck_assert_str_ne(text, "");
         const char *word = evb_error_word(code);
         ck_assert_uint_eq(strspn(word, "abcdefghijklmnopqrstuvwxyz_"), strlen(word));
-        for (int other = EVBUS_ESYS; other < code; other++)
+        for (int other = EVBUS_EPARTIAL; other < code; other++)
             ck_assert(strcmp(text, evbus_strerror(other)) && strcmp(word, evb_error_word(other)));
     }
 }
 END_TEST
 
-static const int strangers[] = {1, 2, EVBUS_ESYS - 1, INT_MIN, INT_MAX};
+static const int strangers[] = {1, 2, EVBUS_EPARTIAL - 1, INT_MIN, INT_MAX};
 
 START_TEST(unknown_codes)
 {

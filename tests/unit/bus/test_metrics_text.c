@@ -224,13 +224,17 @@ START_TEST(slow_subscriptions)
     evbus_queue *full = evbus_queue_open(bus, "size=2"), *other = evbus_queue_open(bus, NULL);
     evbus_sub *subs[] = {evbus_queue_subscribe(full, "a", NULL, 0),
                          evbus_queue_subscribe(other, "b", NULL, 0)};
-    for (int i = 0; i < 5; i++)
-        ck_assert(evbus_publish(bus, "a", NULL) > 0 && evbus_publish(bus, "b", NULL) > 0);
+    for (int i = 0; i < 5; i++) {
+        ck_assert_int_eq(evbus_publish(bus, "a", NULL), i < 2 ? EVBUS_SENT_LOCAL : EVBUS_EPARTIAL);
+        ck_assert_int_gt(evbus_publish(bus, "b", NULL), 0);
+    }
     char *text = evbus_metrics_text(bus);
     expect_sound(text);
     ck_assert_int_eq((int)value_of(text, metric, "pattern=\"a\""), 2);
     ck_assert_int_eq((int)value_of(text, metric, "pattern=\"b\""), -1);
     ck_assert_int_eq((int)value_of(text, "evbus_queue_events", "bus="), 7);
+    ck_assert_int_eq(
+        (int)value_of(text, "evbus_publish_errors_by_reason_total", "reason=\"partial\""), 3);
     evbus_string_free(text);
     for (size_t i = 0; i < EVB_COUNT(subs); i++)
         evbus_unsubscribe(subs[i]);

@@ -153,7 +153,7 @@ START_TEST(lag_needs_history)
 {
     bus = open_on(false, NULL);
     ck_assert_int_eq(reads(EVB_DOOR_HANDLER, "full=lag"), 0);
-    ck_assert_int_eq(options.full, EVB_FULL_DROP_OLDEST);
+    ck_assert_int_eq(options.full, EVB_FULL_DROP_NEWEST);
     ck_assert_int_eq(reads(EVB_DOOR_HANDLER, "full=drop-newest"), 0);
     ck_assert_int_eq(options.full, EVB_FULL_DROP_NEWEST);
 }

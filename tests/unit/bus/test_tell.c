@@ -27,8 +27,10 @@ static void on_line(int level, const char *line, void *user)
 
 static void publish(int count)
 {
-    for (int n = 0; n < count; n++)
-        ck_assert_int_eq(evbus_publish(bus, "t", NULL), EVBUS_SENT_LOCAL);
+    for (int n = 0; n < count; n++) {
+        int rc = evbus_publish(bus, "t", NULL);
+        ck_assert(rc == EVBUS_SENT_LOCAL || rc == EVBUS_EPARTIAL);
+    }
 }
 
 static int64_t number_of(evbus_sub *sub, const char *name)
@@ -102,7 +104,7 @@ START_TEST(a_queue)
     ck_assert_int_eq(evbus_queue_stat(queue, "slow"), 1);
     turn();
     expect_told("SLOW{\"queue\":true,\"patterns\":[\"t\",\"glob:\\\"\"],\"subscriptions\":2,"
-                "\"queued\":4,\"limit\":4,\"bytes\":" BYTES "\"drop-oldest\"} ");
+                "\"queued\":4,\"limit\":4,\"bytes\":" BYTES "\"drop-newest\"} ");
     for (int left = LIMIT - 1; left >= LIMIT / 2; left--) {
         ck_assert_int_eq(evbus_queue_stat(queue, "slow"), 1);
         ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
@@ -111,7 +113,7 @@ START_TEST(a_queue)
     ck_assert_int_eq(evbus_queue_stat(queue, "slow"), 0);
     turn();
     expect_told("END{\"queue\":true,\"patterns\":[\"t\",\"glob:\\\"\"],\"subscriptions\":2,"
-                "\"queued\":2,\"limit\":4,\"bytes\":" BYTES "\"drop-oldest\",\"dropped\":3,.. ");
+                "\"queued\":2,\"limit\":4,\"bytes\":" BYTES "\"drop-newest\",\"dropped\":3,.. ");
     evbus_queue_free(queue);
     evbus_unsubscribe(one);
     evbus_unsubscribe(two);
@@ -177,8 +179,8 @@ START_TEST(no_memory)
         failing_at(n, false);
         int rc = evbus_publish(bus, "t", NULL);
         failed = failing_off();
-        ck_assert(rc == EVBUS_SENT_LOCAL || (failed && rc < 0));
-        ck_assert_int_eq(number_of(sub, "dropped"), rc == EVBUS_SENT_LOCAL);
+        ck_assert(rc == EVBUS_EPARTIAL || (failed && rc == EVBUS_ENOMEM));
+        ck_assert_int_eq(number_of(sub, "dropped"), rc == EVBUS_EPARTIAL);
         ck_assert_int_le(number_of(sub, "slow"), number_of(sub, "dropped"));
         ck_assert(failed || number_of(sub, "slow") == 1);
         turn();
@@ -293,7 +295,7 @@ START_TEST(told_between_the_handlers_of_a_turn)
     evbus_sub *sub = evbus_subscribe(bus, "t", "size=900", on_many, NULL);
     publish(901);
     turn();
-    expect("evbus.slow:0 evbus.slow_end:449 "); /* chunks of thirty, but for the dropped one */
+    expect("evbus.slow:0 evbus.slow_end:420 "); /* chunks of thirty */
     ck_assert_int_eq(handled, 900);
     evbus_unsubscribe(sub);
     evbus_unsubscribe(edges);

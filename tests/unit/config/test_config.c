@@ -118,7 +118,7 @@ START_TEST(defaults)
     ck_assert_int_eq(evb_config_number(config, EVB_CFG_REDIS_PORT), 6379);
     ck_assert_int_eq(evb_config_number(config, EVB_CFG_REDIS_CONNECT_TIMEOUT), 5000);
     ck_assert_int_eq(evb_config_number(config, EVB_CFG_OUTBOX_BYTES), 64 << 20);
-    ck_assert_int_eq(evb_config_number(config, EVB_CFG_OUTBOX_FULL), EVB_FULL_DROP_OLDEST);
+    ck_assert_int_eq(evb_config_number(config, EVB_CFG_OUTBOX_FULL), EVB_FULL_KEEP);
     ck_assert_int_eq(evb_config_number(config, EVB_CFG_EVENT_CHECK), EVB_CHECK_REMOTE);
     ck_assert_int_eq(evb_config_number(config, EVB_CFG_RECONNECT_MAX_RETRIES), -1);
     ck_assert_int_eq(evb_config_number(config, EVB_CFG_PUBLISH_RESEND), 1);

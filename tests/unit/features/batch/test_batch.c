@@ -239,7 +239,7 @@ END_TEST
 START_TEST(evicted)
 {
     scripted_listen(server, false);
-    bus = open_on(true, "outbox.events", "2", NULL);
+    bus = open_on(true, "outbox.events", "2", "outbox.full", "drop-oldest", NULL);
     static const char *const types[] = {"a", "b", "c"};
     for (int i = 0; i < 3; i++) {
         for (int n = 0; n < 3; n++)
@@ -525,7 +525,7 @@ static const struct {
     {false, "event.check", "never", "{bad", 0, EVBUS_SENT_BATCH},
     {false, "event.max.bytes", "100", "1", 0, EVBUS_ETOOBIG},
     {false, "event.max.bytes", "1000", "1", 0, EVBUS_SENT_BATCH},
-    {true, "outbox.bytes", "1", "{}", 0, EVBUS_SENT_BATCH}, /* a mebibyte at the least */
+    {true, "outbox.bytes", "1", "{}", EVBUS_LOCAL_ONLY, EVBUS_SENT_BATCH}, /* a MiB at least */
 };
 
 START_TEST(accepts_or_not)

@@ -39,9 +39,9 @@ static const struct {
 } bounds[] = {
     {"claim=c size=3 full=drop-oldest", "t.c t.d t.e ", 2},
     {"claim=c size=3 full=drop-newest", "t.a t.b t.c ", 2},
-    {"claim=c size=3 full=lag", "t.c t.d t.e ", 2}, /* without history that is drop-oldest */
+    {"claim=c size=3 full=lag", "t.a t.b t.c ", 2}, /* without history, their calls fail */
     {"claim=c size=5", "t.a t.b t.c t.d t.e ", 0},
-    {"claim=c bytes=1", "", 5},
+    {"claim=c bytes=1 full=drop-newest", "", 5},
 };
 
 START_TEST(bounded)
@@ -50,8 +50,13 @@ START_TEST(bounded)
     char last[] = "claims_won=5";
     begin();
     claim(bounds[_i].options);
-    for (size_t i = 0; i < EVB_COUNT(types); i++)
-        publish_id(types[i]);
+    for (int i = 0; i < 5; i++) {
+        evbus_event *event = evbus_event_new(types[i]);
+        ck_assert_int_eq(evbus_event_set_id(event, types[i]), 0);
+        bool is_missed = strstr(bounds[_i].options, "lag") && i >= 3;
+        ck_assert_int_eq(evbus_publish_event(bus, event, 0) == EVBUS_EPARTIAL, is_missed);
+        evbus_event_unref(event);
+    }
     ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 5 - bounds[_i].dropped);
     ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), bounds[_i].dropped);
     ck_assert_int_le(evbus_sub_stat(sub, "peak"), 5 - bounds[_i].dropped);

@@ -12,7 +12,7 @@ static void setup_queue(void)
     bus = open_on(0, "history.local.events", "10", NULL);
     ck_assert_ptr_nonnull(bus);
     turn();
-    queue = evbus_queue_open(bus, "size=1");
+    queue = evbus_queue_open(bus, "size=1 full=drop-newest");
     ck_assert_ptr_nonnull(queue);
 }
 
