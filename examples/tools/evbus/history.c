@@ -135,8 +135,9 @@ static int print_flow(const struct cli *cli, const struct history *history, stru
     for (size_t i = 0; cli->json && i < flow->count; i++)
         print_envelope(history, flow->steps[i].event);
     if (!cli->json && flow->count > 1 && !records_causes(flow))
-        cli_note(cli, "no event records its cause: if handlers published some of them, check whether "
-                      "their services have correlation.inherit=no");
+        cli_note(cli,
+                 "no event records its cause: if handlers published some of them, check whether "
+                 "their services have correlation.inherit=no");
     return CLI_OK;
 }
 
