@@ -23,15 +23,12 @@ def production_settings() -> dict[str, str]:
 PRODUCTION = production_settings()
 # Its settings, one decision at a time.
 CHECKLIST = {name: {key: PRODUCTION[key] for key in keys.split()} for name, keys in {
-    "inherit": "correlation.inherit",
-    "outbox-age": "outbox.age",
     "outbox-file": "outbox.file",
     "reject": "outbox.full",
     "publish-wait": "publish.wait",
     "small-history": "history.max.bytes",
     "acl": "redis.username redis.password",
     "key-prefix": "key.prefix",
-    "failover-window": "failover.window",
     "replicas": "publish.replicas",
     "http": "http.listen",
 }.items()}

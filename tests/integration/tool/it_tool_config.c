@@ -159,7 +159,7 @@ START_TEST(one_setting)
     struct program *program = run(0, "config", "outbox.age", NULL);
     ck_assert_str_eq(program->out, "outbox.age\n"
                                    "    how long an event may wait for Redis; 0: no limit\n"
-                                   "values       a duration from 0ms to 30d, such as 500ms or 2s\n"
+                                   "values       a duration from 0 to 30d, such as 500ms or 2s\n"
                                    "default      0\n"
                                    "environment  EVBUS_OUTBOX_AGE\n"
                                    "now          5m  # EVBUS_OUTBOX_AGE\n");

@@ -189,7 +189,7 @@ static const struct {
      "redis.port: \"70000\" is not a whole number from 1 to 65535"},
     {"redis.db", "-1", EVBUS_EINVAL, "redis.db: \"-1\" is not a whole number from 0 to 2147483647"},
     {"outbox.age", "60", EVBUS_EINVAL,
-     "outbox.age: \"60\" is not a duration from 0ms to 30d, such as 500ms or 2s"},
+     "outbox.age: \"60\" is not a duration from 0 to 30d, such as 500ms or 2s"},
     {"event.max.bytes", "1GiB", EVBUS_EINVAL,
      "event.max.bytes: \"1GiB\" is not a size from 1B to 256MiB, such as 64KiB"},
     {"queue.full", "reject", EVBUS_EINVAL,

@@ -157,7 +157,7 @@ static const struct {
     {"APP_REDIS_PORT", "0", EVBUS_EINVAL,
      "APP_REDIS_PORT: \"0\" is not a whole number from 1 to 65535"},
     {"EVBUS_OUTBOX_AGE", "5", EVBUS_EINVAL,
-     "EVBUS_OUTBOX_AGE: \"5\" is not a duration from 0ms to 30d, such as 500ms or 2s"},
+     "EVBUS_OUTBOX_AGE: \"5\" is not a duration from 0 to 30d, such as 500ms or 2s"},
     {"EVBUS_HISTORY_TTL", "2000", EVBUS_EINVAL, "EVBUS_HISTORY_TTL: \"2000\" is not a duration"},
     {"APP_EVENT_BUS_BATCH_SIZE", "0", EVBUS_EINVAL,
      "APP_EVENT_BUS_BATCH_SIZE: \"0\" is not a whole number from 1 to 100000"},
