@@ -35,7 +35,6 @@ services:
       EVBUS_REDIS_USERNAME: app
       EVBUS_REDIS_PASSWORD_FILE: /run/secrets/redis-password
       EVBUS_LOG_STDERR: "yes"
-      EVBUS_OUTBOX_FULL: reject
       # Only the containers of this file reach the port: it is not published.
       EVBUS_HTTP_LISTEN: 0.0.0.0:9101
     healthcheck:

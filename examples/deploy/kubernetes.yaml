@@ -44,7 +44,6 @@ spec:
             # The bus reads the file for each connection, so a new password needs no restart.
             - {name: EVBUS_REDIS_PASSWORD_FILE, value: /run/secrets/evbus/redis-password}
             - {name: EVBUS_LOG_STDERR, value: "yes"}
-            - {name: EVBUS_OUTBOX_FULL, value: reject}
             # If the service publishes, enable this setting, and see the volume "outbox".
             #- {name: EVBUS_OUTBOX_FILE, value: /var/lib/evbus-example/outbox/}
             # Answers over IPv6 and IPv4. On nodes without IPv6, use "0.0.0.0:9101".
