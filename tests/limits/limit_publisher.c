@@ -71,13 +71,13 @@ START_TEST(cannot_reach_redis_with_more_bytes)
 }
 END_TEST
 
-/* The link takes more than a minute to carry the burst. */
+/* The burst exceeds the outbox, and the link takes more than a minute to carry it. */
 START_TEST(is_faster_than_a_slow_link)
 {
     uplink.act.pause_us = 44000; /* 3 Mbit/s */
     start(NULL);
     int64_t start_us = now_us();
-    source_publish(&source, NEAR(OUTBOX_SMALL_EVENTS));
+    source_publish(&source, OUTBOX_SMALL_EVENTS / 2 * 3);
     must(evbus_flush(source.bus, -1) == 0);
     int64_t took_ms = (now_us() - start_us) / 1000;
     printf("figure: the link took %lld ms\n", (long long)took_ms);
@@ -87,52 +87,71 @@ START_TEST(is_faster_than_a_slow_link)
 }
 END_TEST
 
-/* The outbox and the backlog overflow. The handler and Redis resume only after the last call has
- * returned. */
-START_TEST(never_waits)
+START_TEST(is_faster_than_its_own_handler)
 {
-    enum { COUNT = 2 * OUTBOX_EVENTS };
-    struct tally local = {.handler_us = HANDLER_US};
-    atomic_int is_held = 0;
+    struct tally local = {.handler_us = HANDLER_US / 3};
+    tally.handler_us = local.handler_us;
     start(NULL);
     must_subscribe(source.bus, "price.*", NULL, tally_handle, &local);
-    server_stop(server);
-    bus_hold_loop(source.bus, &is_held);
-
-    int64_t start_us = now_us();
-    source_publish(&source, COUNT);
-    ck_assert_int_lt(now_us() - start_us, COUNT * HANDLER_US / 4);
-
-    is_held = 0;
-    expect_stat(source.bus, "evicted", COUNT - OUTBOX_EVENTS, SOON);
-    expect_stat(source.bus, "dropped", COUNT - OUTBOX_EVENTS, SOON);
-    server_continue(server);
+    source_publish(&source, 2 * OUTBOX_EVENTS);
+    tally_expect(&local, source.count);
+    tally_expect(&tally, source.count);
     end();
 }
 END_TEST
 
+/* The backlog overflows while its handler hangs, and the history has the rest. */
+START_TEST(own_handler_stalls)
+{
+    struct tally local = {.handler_us = HANDLER_US / 3};
+    tally.handler_us = local.handler_us;
+    start(NULL);
+    evbus_queue *queue = evbus_queue_open(source.bus, NULL);
+    evbus_sub *sub = must_confirm(evbus_queue_subscribe(queue, "price.*", NULL, 0));
+    source_publish(&source, 2 * OUTBOX_EVENTS);
+
+    for (int i = 0; i < source.count; i++) {
+        evbus_event *event = must_take(queue);
+        tally_handle(sub, event, &local);
+        evbus_event_unref(event);
+    }
+    tally_expect(&local, source.count);
+    tally_expect(&tally, source.count);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    end();
+}
+END_TEST
+
+/* Redis is unreachable, and nothing takes the local events. */
 START_TEST(memory_is_bounded_and_drops_are_reported)
 {
     enum { COUNT = 10 * OUTBOX_SMALL_EVENTS };
-    struct tally local = {.handler_us = HANDLER_US};
     start(NULL);
-    evbus_sub *sub = must_subscribe(source.bus, "price.*", NULL, tally_handle, &local);
+    evbus_queue *queue = evbus_queue_open(source.bus, NULL);
+    evbus_sub *sub = must_confirm(evbus_queue_subscribe(queue, "price.*", NULL, 0));
     link_cut(&uplink);
+    expect_mode(source.bus, EVBUS_MODE_DEGRADED, SOON);
     long before_kib = process_rss_kib();
     process_peak_reset();
 
-    source_publish(&source, COUNT);
+    int accepted = 0;
+    for (int i = 0; i < COUNT; i++)
+        accepted += source_try(&source) > 0;
     long grown_kib = process_peak_kib() - before_kib;
     printf("figure: the process grew by %ld KiB\n", grown_kib);
     ck_assert_int_lt(grown_kib, (OUTBOX_BYTES + QUEUE_BYTES) / 1024 * 5 / 4);
+    ck_assert_int_ge(accepted, NEAR(OUTBOX_SMALL_EVENTS));
 
-    bus_unsubscribe(sub);
     link_restore(&uplink);
-    evbus_flush(source.bus, -1); /* fails if it sees an event dropped */
-    int64_t lost = evbus_stat(source.bus, "evicted") + evbus_stat(source.bus, "expired");
-    ck_assert_int_eq(evbus_stat(source.bus, "acked") + lost, COUNT);
-    ck_assert_int_eq(evbus_stat(source.bus, "handled") + evbus_stat(source.bus, "dropped"), COUNT);
+    must(evbus_flush(source.bus, -1) == 0);
+    ck_assert_int_eq(evbus_stat(source.bus, "acked"), accepted);
+    ck_assert_int_eq(evbus_stat(source.bus, "evicted"), COUNT - accepted);
+    ck_assert_int_ge(evbus_queue_stat(queue, "queued"), accepted);
+    ck_assert_int_eq(evbus_queue_stat(queue, "queued") + evbus_stat(source.bus, "dropped"), COUNT);
     EXPECT_SOON(log_count("dropped", "outbox.bytes") && log_count("dropped", "price.*"));
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
     end();
 }
 END_TEST
@@ -144,7 +163,8 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, cannot_reach_redis_with_large_events, CASE_SECONDS);
     suite_add(suite, NULL, cannot_reach_redis_with_more_bytes, CASE_SECONDS);
     suite_add(suite, NULL, is_faster_than_a_slow_link, CASE_SECONDS);
-    suite_add(suite, NULL, never_waits, CASE_SECONDS);
+    suite_add(suite, NULL, is_faster_than_its_own_handler, CASE_SECONDS);
+    suite_add(suite, NULL, own_handler_stalls, CASE_SECONDS);
     suite_add(suite, NULL, memory_is_bounded_and_drops_are_reported, CASE_SECONDS);
     return suite_run(suite, argc, argv);
 }

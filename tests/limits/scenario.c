@@ -28,16 +28,21 @@ evbus *open_bus(const char *url, const char *settings)
     return bus;
 }
 
-void source_publish(struct source *source, int count)
+int source_try(struct source *source)
 {
     char data[LARGE + 1];
-    for (int i = 0; i < count; i++) {
-        int head = snprintf(data, sizeof data, "{\"source\":%d,\"number\":%d,\"text\":\"",
-                            source->index, source->count++);
-        memset(data + head, 'x', (size_t)(source->bytes - head));
-        memcpy(data + source->bytes - 2, "\"}", 3);
-        bus_publish(source->bus, source->type, data);
-    }
+    int head = snprintf(data, sizeof data, "{\"source\":%d,\"number\":%d,\"text\":\"",
+                        source->index, source->count++);
+    memset(data + head, 'x', (size_t)(source->bytes - head));
+    memcpy(data + source->bytes - 2, "\"}", 3);
+    return evbus_publish(source->bus, source->type, data);
+}
+
+void source_publish(struct source *source, int count)
+{
+    for (int i = 0; i < count; i++)
+        if (source_try(source) < 0)
+            ck_abort_msg("event %d: %s", source->count, evbus_last_error());
 }
 
 void source_publish_during(struct source *source, int count, int ms)

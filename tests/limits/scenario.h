@@ -50,6 +50,7 @@ extern atomic_int gap_count; /* of all buses of open_bus() */
 evbus *open_bus(const char *url, const char *settings);
 
 void source_publish(struct source *source, int count);
+int source_try(struct source *source); /* publishes one event, and returns the result */
 /* Spreads the events evenly over `ms` of real time. */
 void source_publish_during(struct source *source, int count, int ms);
 /* As fast as Redis accepts them. It flushes before the outbox is full. */
