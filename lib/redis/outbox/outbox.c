@@ -273,6 +273,8 @@ static void release(struct evb_outbox *outbox, const struct evb_item *item)
 {
     if (item->again) {
         evb_outbox_count_resent(outbox, item, -1);
+        /* A publisher that waits behind resent events must see that the outbox drains. */
+        atomic_fetch_add(&outbox->account->freed, evb_item_events(item));
         return;
     }
     evb_outbox_count_taken(outbox, item, -1);
