@@ -10,7 +10,9 @@
 #include <pthread.h>
 #include <stdio.h>
 
-enum { FAILOVER_WINDOW = 3 * SECOND, WINDOW_EVENTS = NEAR(FAILOVER_WINDOW) }; /* one each ms */
+enum { FAILOVER_WINDOW = MINUTE };
+/* A replica that is much further behind is not promoted. */
+enum { REPLICA_LAG = 3 * SECOND, LAGGING_EVENTS = REPLICA_LAG }; /* one each ms */
 enum { ROLLBACK_WAIT = 15 * SECOND };
 
 static struct source source = {.type = "price.changed", .bytes = SMALL};
@@ -90,27 +92,27 @@ static void open_buses(const char *url, const char *settings)
 }
 
 /* The master acknowledges events that its replicas never get, and dies. */
-static void lose_the_window(struct server *master, struct server **replicas, int count)
+static void lose_recent_events(struct server *master, struct server **replicas, int count)
 {
     source_publish_flushed(&source, 1);
     for (int i = 0; i < count; i++)
         server_stop(replicas[i]);
     ck_assert_int_eq(server_command(master, "CLIENT KILL TYPE replica"), count);
-    source_publish_during(&source, WINDOW_EVENTS, NEAR(FAILOVER_WINDOW));
+    source_publish_during(&source, LAGGING_EVENTS, REPLICA_LAG);
     server_kill(master);
     for (int i = 0; i < count; i++)
         server_continue(replicas[i]);
 }
 
 /* The running subscriber gets no resent event twice. A replay shows what the new master has. */
-static void expect_all_once(void)
+static void expect_all_once(int lost)
 {
     struct tally tally = {.handler_us = HANDLER_US};
     source_publish_flushed(&source, 1);
     tally_expect(&live, source.count);
     must_subscribe(source.bus, source.type, "from=all", tally_handle, &tally);
     tally_expect(&tally, source.count);
-    ck_assert_int_ge(evbus_stat(source.bus, "resent"), WINDOW_EVENTS / 2);
+    ck_assert_int_ge(evbus_stat(source.bus, "resent"), lost / 2);
 
     /* A gap for the rollback would come late. */
     source_publish_during(&source, 100, ROLLBACK_WAIT);
@@ -119,6 +121,20 @@ static void expect_all_once(void)
     bus_end(source.bus);
 }
 
+START_TEST(redis_restarts_from_an_old_snapshot)
+{
+    struct server *server = server_start(NULL);
+    open_buses(server->url, NULL);
+    source_publish_flushed(&source, 1);
+    ck_assert_int_eq(server_command(server, "SAVE"), 0);
+    source_publish_during(&source, NEAR(OUTBOX_SMALL_EVENTS), NEAR(FAILOVER_WINDOW));
+    server_kill(server);
+    server_run(server);
+    expect_all_once(NEAR(OUTBOX_SMALL_EVENTS));
+    server_free(server);
+}
+END_TEST
+
 START_TEST(sentinel_fails_over)
 {
     struct sentinels all;
@@ -126,9 +142,9 @@ START_TEST(sentinel_fails_over)
     sentinels_start(&all, NULL);
     snprintf(settings, sizeof settings, "sentinel.hosts=%s", all.hosts);
     open_buses("", settings);
-    lose_the_window(all.data[0], all.data + 1, SENTINEL_DATA - 1);
+    lose_recent_events(all.data[0], all.data + 1, SENTINEL_DATA - 1);
     sentinels_fail_over(&all);
-    expect_all_once();
+    expect_all_once(LAGGING_EVENTS);
     sentinels_end(&all);
 }
 END_TEST
@@ -145,9 +161,9 @@ START_TEST(cluster_fails_over)
         ck_assert_int_lt(++master, MASTERS);
     cluster_await_replica(&cluster, master);
 
-    lose_the_window(cluster.node[master], &cluster.node[MASTERS + master], 1);
+    lose_recent_events(cluster.node[master], &cluster.node[MASTERS + master], 1);
     cluster_await_failover(&cluster, master);
-    expect_all_once();
+    expect_all_once(LAGGING_EVENTS);
     cluster_free(&cluster);
 }
 END_TEST
@@ -157,6 +173,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("limits in faults of Redis");
     suite_add(suite, NULL, every_subscriber_receives_every_event_once, CASE_SECONDS);
     suite_add(suite, NULL, threads_share_a_bus_and_keep_their_order, CASE_SECONDS);
+    suite_add(suite, NULL, redis_restarts_from_an_old_snapshot, CASE_SECONDS);
     suite_add(suite, NULL, sentinel_fails_over, CASE_SECONDS);
     suite_add(suite, NULL, cluster_fails_over, CASE_SECONDS);
     return suite_run(suite, argc, argv);

@@ -81,29 +81,6 @@ START_TEST(scheme_that_has_worked_is_not_doubted)
 }
 END_TEST
 
-START_TEST(doctor_recommends_a_failover_window)
-{
-    struct server *master = server_start_tcp("repl-diskless-sync no"),
-                  *replica = server_start_tcp(NULL);
-    set_url("redis", master->port);
-    TOOL(0, "doctor", "-q");
-    expect_no_text(output, "failover.window");
-    server_command(replica, "REPLICAOF 127.0.0.1 %d", master->port);
-    await_info(master, "state=online");
-    TOOL(0, "doctor", "-q");
-    expect_text(output, "Set failover.window=30s");
-    TOOL(0, "doctor", "-q", "-X", "failover.window=3s");
-    expect_no_text(output, "failover.window");
-    TOOL(0, "doctor", "-q", "-X", "publish.resend=no");
-    expect_no_text(output, "failover.window");
-    server_command(master, "ACL SETUSER default -info");
-    TOOL(0, "doctor", "-q");
-    expect_text(output, "Set failover.window=30s");
-    server_free(replica);
-    server_free(master);
-}
-END_TEST
-
 START_TEST(missing_replica_is_a_warning)
 {
     struct server *master =
@@ -303,7 +280,6 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("advice_topology");
     suite_add(suite, NULL, proxy_without_redis, 120);
     suite_add(suite, NULL, scheme_that_has_worked_is_not_doubted, 120);
-    suite_add(suite, NULL, doctor_recommends_a_failover_window, 120);
     suite_add(suite, NULL, missing_replica_is_a_warning, 120);
     suite_add(suite, NULL, silent_replica_does_not_count, 120);
     suite_add(suite, NULL, syncing_replica_needs_time, 120);

@@ -45,7 +45,7 @@ static void stop(void)
 {
     bus_end(bus);
     if (!server_is_redis_6()) /* its scripts can find out about INFO only by trying it */
-        expect_nothing_denied();
+        expect_only_info_denied();
     server_free(server);
     recorder_fini(&seen);
 }
@@ -678,7 +678,7 @@ START_TEST(volatile_policy_keeps_the_bound_and_the_jobs)
     register_consumer("job.a", "group=g");
     publish_backlog("job.a", JOBS, 0);
     outbox_bytes = "8MiB";
-    bus = open_with("failover.window", "30s");
+    bus = open_with(NULL, NULL);
     expect_connected(bus, SOON);
     set_maxmemory(1);
     bus_subscribe(bus, "job.a", "group=g", publish_next, &first);

@@ -229,10 +229,11 @@ START_TEST(evicted)
 }
 END_TEST
 
+/* After a flush, or an empty restart with a publisher that resends nothing. */
 START_TEST(flushed)
 {
     int after = _i % 2 ? 50 : 0;
-    open_both(NULL, "bus.mode", "hybrid");
+    open_both(NULL, "failover.window", _i < 2 ? "60s" : "0");
     publish(100);
     listener_expect(&ear, 0, 100);
     listener_cut(&ear);
@@ -253,11 +254,11 @@ START_TEST(flushed)
 END_TEST
 
 /* Started again with older data, in which `after` events were added before the node came back:
- * less, as many, and more than were lost. */
+ * less, as many, and more than were lost. The publisher resends nothing. */
 START_TEST(rolled_back)
 {
     static const int afters[] = {0, 50, 100, 150, 700};
-    open_both(NULL, "bus.mode", "hybrid");
+    open_both(NULL, "failover.window", "0");
     publish(100);
     command("SAVE");
     publish(100); /* heard, and lost by the server */

@@ -154,7 +154,7 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
 START_TEST(closed_in_an_outage)
 {
     int reports = 0, last = 100;
-    snprintf(file, sizeof file, "%s/closed", suite_folder());
+    snprintf(file, sizeof file, "%s/closed-%d", suite_folder(), _i);
     server = server_plan(false, NULL);
     recorder_init(&seen);
     evbus *from = server_bus(server, "outbox.file", file, "outbox.sync", _i ? "always" : "none",

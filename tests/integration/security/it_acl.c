@@ -49,7 +49,7 @@ START_TEST(a_part_of_the_types)
     expect_subscribed(bus_subscribe(bus, "task.*", NULL, handle_count, &pattern), NULL);
     expect_published("task.created", NULL);
     expect_heartbeats(2);
-    expect_nothing_denied();
+    expect_only_info_denied();
     expect_subscribed(bus_subscribe(bus, "other", NULL, handle_count, &mine),
                       "&evbus:events:other");
     expect_subscribed(bus_subscribe(bus, "*.created", NULL, handle_count, &mine),

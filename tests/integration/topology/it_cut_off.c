@@ -44,9 +44,10 @@ static void join(evbus *bus, atomic_int *handled)
 
 /* ---- the failover window ---- */
 
+/* Without INFO, the bus takes a deleted mark for a failover. */
 static evbus *open_publisher(struct server *master, const char *history)
 {
-    command(master, "ACL SETUSER app on nopass allkeys allchannels +@all");
+    command(master, "ACL SETUSER app on nopass allkeys allchannels +@all -info");
     return server_bus(master, "redis.username", "app", "redis.password", "any", "failover.window",
                       "10s", "redis.ping.interval", "400ms", "history.enabled", history, NULL);
 }

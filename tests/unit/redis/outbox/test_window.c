@@ -98,6 +98,7 @@ START_TEST(another_server)
         ck_assert(evb_answer_ok(&outbox, 1));
     expect("a4 ");
     ck_assert_int_eq(atomic_load(&outbox.window.events), 4); /* for the next failover */
+    ck_assert_int_eq(atomic_load(&account.freed), 3 + 4);    /* resending is progress too */
     end("");
 }
 END_TEST
