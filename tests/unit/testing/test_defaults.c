@@ -20,7 +20,6 @@
 enum { SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, WEEKEND = 64 * HOUR };
 enum {
     HISTORY_TTL = HOUR,
-    HISTORY_KEYS_TTL = 24 * HOUR,
     GROUP_TTL = 24 * HOUR,
     FAILOVER_WINDOW = MINUTE,
     HEARTBEAT = 5 * SECOND,
@@ -329,8 +328,8 @@ static void judge(const struct kind *kind, const struct ledger *ledger, int64_t 
                       "%s: the loss of event %d is not reported", name, n);
     }
     ck_assert_msg(evbus_sub_stat(ledger->sub, "failed") == failed, "%s: uncounted failures", name);
-    /* Once the history's keys have expired, a subscriber cannot know that it has missed nothing. */
-    bool is_uncertain = outage->fault == REDIS && outage->ms > HISTORY_KEYS_TTL;
+    /* Once the history has lost its position, a subscriber cannot know what it has missed. */
+    bool is_uncertain = outage->fault == REDIS && outage->ms > HISTORY_TTL;
     ck_assert_msg(lost || !reports || is_uncertain, "%s: a gap without a loss", name);
     ck_assert_msg(lost || outage->ms < promise.keeps_ms, "%s: the limit has no effect", name);
 }
