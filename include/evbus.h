@@ -93,7 +93,8 @@ enum {
     EVBUS_NO_WAIT = 32,   /* the call does not wait for room, as on an event loop */
     /* With a report: EVBUS_UNKNOWN after 60 s without an outcome. The event stays in the outbox. */
     EVBUS_REPORT_TIMEOUT = 64,
-    EVBUS_TRY = 128 /* EVBUS_EFULL where the call would wait for room: repeat it later */
+    EVBUS_TRY = 128,    /* EVBUS_EFULL where the call would wait for room: repeat it later */
+    EVBUS_CONFIRM = 256 /* with a report: fail unless Redis stores the event or passes it on */
 };
 /* modes of a bus */
 enum {

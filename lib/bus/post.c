@@ -424,6 +424,7 @@ static int encode_and_post(struct evbus *bus, evbus_event *event, bool local, in
     item->size = publish->size;
     item->silent = count_silent(publish);
     item->report = publish->report;
+    item->confirms = flags & EVBUS_CONFIRM;
     item->user = publish->user;
     bool may_be_early = evb_publish_has_due_time(event) && !publish->later && bus->keeps_history;
     item->event = publish->report || may_be_early ? evbus_event_ref(event) : NULL;

@@ -36,6 +36,8 @@ const char *evb_config_text(const evbus_config *config, enum evb_cfg id);
 int64_t evb_config_number(const evbus_config *config, enum evb_cfg id);
 bool evb_config_is_set(const evbus_config *config,
                        enum evb_cfg id); /* by anyone, not the default */
+/* Whether bus.mode is local-only by choice, and not because no setting names a server. */
+bool evb_config_refuses_redis(const evbus_config *config);
 /* The variable that has turned this setting on, if it may be meant for another Redis client, as
  * REDIS_TLS_ENABLED may. The text is the config's. NULL: it is off, or has another source. */
 const char *evb_config_shared_variable(const evbus_config *config, enum evb_cfg id);

@@ -203,6 +203,11 @@ bool evb_config_is_set(const evbus_config *config, enum evb_cfg id)
     return counts(config, id) || host_with_port(config, id);
 }
 
+bool evb_config_refuses_redis(const evbus_config *config)
+{
+    return config->values[EVB_CFG_BUS_MODE].number == EVB_MODE_LOCAL;
+}
+
 bool evb_config_wants_redis(const evbus_config *config)
 {
     return mode_resolve(config) != EVB_MODE_LOCAL;

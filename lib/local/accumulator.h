@@ -25,7 +25,8 @@ struct evb_batched { /* one event in a batch; a block of evb_pool_take() */
     evbus_event *event; /* ref, where a report is asked for; else NULL */
     evbus_report_fn report;
     void *user;
-    size_t size; /* bytes reserved for it */
+    bool confirms; /* EVBUS_CONFIRM */
+    size_t size;   /* bytes reserved for it */
     size_t length;
     const char *text; /* its envelope, or data alone; in the member's own memory */
 };

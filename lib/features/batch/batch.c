@@ -111,6 +111,14 @@ static uint32_t count_members(const struct evb_batch *batch)
     return count;
 }
 
+static int flags_of(const struct evb_batch *batch)
+{
+    for (const struct evb_batched *member = batch->first; member; member = member->next)
+        if (member->confirms)
+            return batch->flags | EVBUS_CONFIRM;
+    return batch->flags;
+}
+
 /* What its members had reserved is given back when the batch has its own. */
 static void publish_batch(struct evbus *bus, struct evb_batch *batch)
 {
@@ -129,7 +137,7 @@ static void publish_batch(struct evbus *bus, struct evb_batch *batch)
         extra.report_bytes =
             event && kept > event->size ? kept - event->size : 0; /* both count the batch */
     }
-    int rc = event ? evb_publish_batch(bus, event, batch->flags, &publish) : EVBUS_ENOMEM;
+    int rc = event ? evb_publish_batch(bus, event, flags_of(batch), &publish) : EVBUS_ENOMEM;
     evb_account_release_reports(&bus->account, count, reserved);
     if (rc < 0)
         drop(bus, batch, extra.silent, rc);

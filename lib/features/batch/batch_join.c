@@ -93,7 +93,7 @@ static int add(struct evbus *bus, evbus_event *event, int flags, struct evb_batc
     bool look;
     /* While the bus closes, a batch is due at once: the position of its cause may be saved. */
     int64_t now_ms = evb_clock_mono_ms() - (evb_bus_is_open(bus) ? 0 : batches->open.interval_ms);
-    flags &= ~(EVBUS_BATCH | EVBUS_FOLLOW_UP);
+    flags &= ~(EVBUS_BATCH | EVBUS_FOLLOW_UP | EVBUS_CONFIRM);
     int rc = evb_accumulator_add(&batches->open, event->type, flags, member, now_ms, &look);
     if (look)
         evb_loop_post(&bus->loop, &batches->look);
@@ -115,6 +115,7 @@ static int encode_and_add(struct evbus *bus, evbus_event *event, int flags, evbu
     member->size = size;
     member->report = report;
     member->user = user;
+    member->confirms = flags & EVBUS_CONFIRM;
     member->event = report ? evbus_event_ref(event) : NULL;
     if (rc == 0)
         rc = add(bus, event, flags, member);

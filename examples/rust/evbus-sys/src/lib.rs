@@ -59,6 +59,7 @@ pub const EVBUS_BATCH: c_int = 8;
 pub const EVBUS_FOLLOW_UP: c_int = 16;
 pub const EVBUS_NO_WAIT: c_int = 32;
 pub const EVBUS_TRY: c_int = 128;
+pub const EVBUS_CONFIRM: c_int = 256;
 pub const EVBUS_REPORT_TIMEOUT: c_int = 64;
 
 pub const EVBUS_OBSTACLE_NONE: c_int = 0;
