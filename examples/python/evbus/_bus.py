@@ -9,6 +9,7 @@ import json
 import os
 import sys
 import threading
+from asyncio import _get_running_loop  # unlike get_running_loop(), it raises no costly exception
 from enum import Enum, IntFlag
 from typing import Any, AsyncIterator, Callable, Dict, List, Literal, NoReturn, Optional, TypeVar, Union
 
@@ -29,7 +30,7 @@ from ._lib import BusHandle, Code, Error, Timeout, api, borrowed_text, error, li
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Scope, Setting, Settings, When
 from ._options import LONGEST_MS, given, option_string
 from ._queue import BATCH
-from ._room import Waiters, when_room
+from ._room import Waiters, may_pass, when_room
 from ._roster import Roster
 from ._signals import on_termination
 from ._subscription import Events, Subscription
@@ -38,8 +39,6 @@ from ._threads import Threads
 
 H = TypeVar("H", bound=Callable[[Event], object])
 T = TypeVar("T")
-
-REPORT_TIMEOUT = 64  # the flag of evbus_publish_report(3)
 
 
 class Flag(IntFlag):
@@ -51,6 +50,10 @@ class Flag(IntFlag):
     BATCH = 8
     FOLLOW_UP = 16
     NO_WAIT = 32
+
+
+# Plain numbers, because the members of Flag are slow to read.
+NO_WAIT, REPORT_TIMEOUT, TRY, CONFIRM = 32, 64, 128, 256
 
 
 class Bus:
@@ -264,15 +267,23 @@ class Bus:
 
     def _send_waiting(self, event: Event, flags: int, send: Callable[[Any, int], T]) -> T:
         """_send() with the setting publish_wait."""
-        if running_loop():
-            return self._send(event, lambda one: send(one, flags | Flag.NO_WAIT.value))
-        if flags & Flag.NO_WAIT.value or threading.current_thread() is not threading.main_thread():
+        if flags & NO_WAIT or threading.current_thread() is not threading.main_thread():
             return self._send(event, lambda one: send(one, flags))
-        flags |= Flag.NO_WAIT.value  # Ctrl-C cannot interrupt a call of the library
+        flags |= NO_WAIT  # Ctrl-C cannot interrupt a call of the library
         return self._send(event, lambda one: when_room(self._handle.publish_wait, lambda: send(one, flags)))
 
     def _publish(self, event: Any, flags: int) -> None:
         lib.evbus_publish_event(self.handle, event, flags)
+
+    def _try_publish(self, event: Any, flags: int) -> bool:
+        """False if the event must wait for room."""
+        try:
+            lib.evbus_publish_event(self.handle, event, flags)
+        except Error as refusal:
+            if may_pass(refusal):
+                return False
+            raise
+        return True
 
     def publish(
         self,
@@ -286,8 +297,8 @@ class Bus:
     ) -> None:
         """Publish an event, or a type with data: bytes, or any other value that Event takes.
 
-        It waits only with the setting publish_wait, for room, and lets other threads run meanwhile. It never blocks an
-        event loop: there, a lack of room raises at once, and apublish() waits.
+        It waits only while a full outbox or backlog drains, and lets other threads run meanwhile. It never blocks an
+        event loop: there, apublish() waits. The error EPARTIAL names a full receiver that has missed the event.
 
         With `delay`, in seconds, Redis keeps the event and publishes it later. `cause` is the event that led to this
         one. It passes on its correlation id and, on any thread, makes this event its follow-up. `correlation` sets
@@ -297,6 +308,8 @@ class Bus:
         bits = as_flags(flags) if flags else 0
         if in_job():
             bits |= Flag.FOLLOW_UP.value
+        if _get_running_loop():
+            bits |= NO_WAIT
         if self._handle.publish_wait:
             self._send_waiting(event, bits, self._publish)
         elif self._trace_publish is None:  # the usual case, which saves two calls
@@ -314,22 +327,21 @@ class Bus:
         cause: Optional[Event] = None,
         correlation: Optional[Name] = None,
     ) -> None:
-        """publish() for asyncio: waits for room for up to the setting publish_wait, while the event loop runs.
+        """publish() for asyncio: the event loop runs while it waits for room.
 
         Concurrent calls with the same type and flags publish in the order in which they started. Now and then a call
         lets other tasks run after it has published, so a cancelled call may have published its event.
         """
         event = _event(self._handle, event, data, delay, cause, correlation)
-        bits = as_flags(flags) | Flag.NO_WAIT.value | (Flag.FOLLOW_UP.value if in_job() else 0)
-        handle, seconds = event.handle, self._handle.publish_wait
+        bits = as_flags(flags) | (Flag.FOLLOW_UP.value if in_job() else 0)
+        bits |= TRY if _get_running_loop() else NO_WAIT  # only asyncio's loop can wait
+        handle = event.handle
         with self._trace_publish(event) if self._trace_publish else contextlib.nullcontext():
             if self._trace_publish:
                 warn_of_changes(event)
-            if seconds:
-                type = lib.evbus_event_type(handle)
+            if (bits & TRY and self._waiters.lines) or not self._try_publish(handle, bits):
+                seconds, type = self._handle.publish_wait, lib.evbus_event_type(handle)
                 await self._waiters.when_room(seconds, type, bits, lambda: self._publish(handle, bits))
-            else:
-                self._publish(handle, bits)
         self._apublished += 1
         if self._apublished % BATCH == 0 and running_loop():
             await asyncio.sleep(0)
@@ -344,15 +356,19 @@ class Bus:
         cause: Optional[Event] = None,
         correlation: Optional[Name] = None,
     ) -> Answer[Report]:
-        """Publish an event; the answer is its delivery report."""
+        """Publish an event; the answer is its delivery report. A report without an error means that Redis has it.
+
+        Without Redis, it raises EAWAY, unless Flag.LOCAL_ONLY or the setting bus_mode asks for a local event.
+        """
         event = _event(self._handle, event, data, delay, cause, correlation)
 
         def send(one: Any, bits: int) -> Answer[Report]:
-            return ask(Report._make, api.evbus_publish_report, self.handle, one, bits | REPORT_TIMEOUT)
+            return ask(Report._make, api.evbus_publish_report, self.handle, one, bits | CONFIRM | REPORT_TIMEOUT)
 
+        bits = as_flags(flags) | (NO_WAIT if _get_running_loop() else 0)
         if self._handle.publish_wait:
-            return self._send_waiting(event, as_flags(flags), send)
-        return self._send(event, lambda one: send(one, as_flags(flags)))
+            return self._send_waiting(event, bits, send)
+        return self._send(event, lambda one: send(one, bits))
 
     def request(
         self,

@@ -49,6 +49,7 @@ class Code(IntEnum):
     ENORESPONDER = -16
     EREMOTE = -17
     ESYS = -18
+    EPARTIAL = -19
 
     @classmethod
     def _missing_(cls, value: object) -> Code:

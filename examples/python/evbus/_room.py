@@ -1,9 +1,10 @@
-"""The setting publish_wait where the library must not block: on an event loop, and on the thread that gets Ctrl-C."""
+"""Waiting for room where the library must not block: on an event loop, and for publish_wait on the main thread."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 import time
 from collections import OrderedDict
 from ctypes import byref, c_int64
@@ -14,15 +15,15 @@ from ._lib import Code, Error, lib
 T = TypeVar("T")
 
 SHORTEST_PAUSE, LONGEST_PAUSE = 0.0001, 0.005  # seconds between two attempts
-OWN_BACKLOG, TOO_SMALL = 2, 3  # EVBUS_OBSTACLE_*
+PASSING, OWN_BACKLOG = 1, 2  # EVBUS_OBSTACLE_*
 
 
 class Wait:
-    """The wait of one call."""
+    """The wait of one call. With 0 seconds, it lasts until the library stops asking for another attempt."""
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
-        self._deadline = time.monotonic() + seconds
+        self._deadline = time.monotonic() + seconds if seconds else math.inf
         self._pause = SHORTEST_PAUSE
 
     def left(self) -> float:
@@ -36,7 +37,7 @@ class Wait:
         """What the call that has just failed must wait for. Raises if it cannot wait."""
         obstacle = c_int64()
         kind = lib.evbus_last_obstacle(byref(obstacle))
-        if refusal.code != Code.EFULL or kind == TOO_SMALL or (kind == OWN_BACKLOG and blocks_thread):
+        if not may_pass(refusal) or (kind == OWN_BACKLOG and blocks_thread):
             raise refusal
         if self.left() > 0:
             return obstacle.value
@@ -49,6 +50,11 @@ class Wait:
             return None
         except Error as refusal:
             return self.obstacle(refusal, blocks_thread=False)
+
+
+def may_pass(refusal: Error) -> bool:
+    """Whether waiting can help the call that has just failed."""
+    return refusal.code == Code.EFULL and lib.evbus_last_obstacle(None) in (PASSING, OWN_BACKLOG)
 
 
 def when_room(seconds: float, publish: Callable[[], T]) -> T:
@@ -70,12 +76,12 @@ class Waiters:
     """
 
     def __init__(self) -> None:
-        self._lines: Dict[Hashable, OrderedDict[asyncio.Future[None], None]] = {}
+        self.lines: Dict[Hashable, OrderedDict[asyncio.Future[None], None]] = {}
 
     async def when_room(self, seconds: float, type: bytes, flags: int, publish: Callable[[], object]) -> None:
         wait, loop = Wait(seconds), asyncio.get_running_loop()
         key = (loop, flags, type)  # the flags decide which limits apply
-        if key not in self._lines and wait.attempt(publish) is None:
+        if key not in self.lines and wait.attempt(publish) is None:
             return
         with self._join(key) as turn:
             await turn  # needs no timer, because the calls ahead have earlier deadlines
@@ -87,7 +93,7 @@ class Waiters:
         """Wait until this obstacle is gone, and return the next one."""
         with self._join((asyncio.get_running_loop(), flags, obstacle)) as turn:
             if not turn.done():
-                await asyncio.wait([turn], timeout=wait.left())
+                await asyncio.wait([turn], timeout=None if wait.left() == math.inf else wait.left())
             while (found := wait.attempt(publish)) == obstacle:
                 await asyncio.sleep(wait.next_pause())
             return found
@@ -95,7 +101,7 @@ class Waiters:
     @contextlib.contextmanager
     def _join(self, key: Hashable) -> Iterator[asyncio.Future[None]]:
         """A place in a line. The future is done when that place is the first."""
-        line = self._lines.setdefault(key, OrderedDict())
+        line = self.lines.setdefault(key, OrderedDict())
         turn = asyncio.get_running_loop().create_future()
         line[turn] = None
         try:
@@ -106,7 +112,7 @@ class Waiters:
             if line:
                 _wake(next(iter(line)))
             else:
-                del self._lines[key]
+                del self.lines[key]
 
 
 def _wake(turn: asyncio.Future[None]) -> None:

@@ -1,12 +1,66 @@
-"""The setting publish_wait."""
+"""Waiting for room, by default and with the setting publish_wait."""
 
 import asyncio
+import contextlib
 import time
 import unittest
-from typing import Any, List
+from typing import Any, Callable, List
 from unittest import mock
 
 import evbus
+
+
+class Default(unittest.TestCase):
+    def test_burst_of_a_thread_arrives_whole(self) -> None:
+        seen: List[Any] = []
+        with evbus.Bus("") as bus:
+            bus.subscribe("row", lambda event: seen.append(event.data), size=4)
+            for number in range(200):
+                bus.publish("row", number)
+        self.assertEqual(seen, list(range(200)))
+
+    def test_burst_of_apublish_arrives_whole_and_in_order(self) -> None:
+        seen: List[Any] = []
+
+        async def handle(event: evbus.Event) -> None:
+            seen.append(event.data)
+
+        async def main() -> None:
+            async with evbus.Bus("") as bus:
+                bus.subscribe("row.*", handle, size=10)
+                await asyncio.gather(*[bus.apublish(f"row.{number % 2}", number) for number in range(300)])
+
+        asyncio.run(main())
+        self.assertEqual(sorted(seen, key=lambda number: number % 2), [*range(0, 300, 2), *range(1, 300, 2)])
+
+    def test_calls_on_an_event_loop_do_not_wait_for_a_slow_handler(self) -> None:
+        async def burst(publish: Callable[[str], object]) -> None:
+            for _ in range(200):
+                publish("row")
+
+        for method in ("publish", "publish_report"):
+            with self.subTest(method), evbus.Bus("", bus_mode="local-only") as bus:
+                bus.subscribe("row", lambda event: time.sleep(0.05), size=1)
+                with self.assertRaises(evbus.Error) as caught:
+                    asyncio.run(burst(getattr(bus, method)))
+                self.assertEqual(caught.exception.code, evbus.Code.EPARTIAL)
+
+    def test_apublish_reports_a_stalled_backlog(self) -> None:
+        async def main() -> List[Any]:
+            return await asyncio.gather(*[bus.apublish("row") for _ in range(50)], return_exceptions=True)
+
+        with evbus.Bus("") as bus, bus.events("row", size=1):
+            bus.publish("row")
+            self.assertEqual({refusal.code for refusal in asyncio.run(main())}, {evbus.Code.EPARTIAL})
+
+    def test_apublish_does_not_repeat_a_rejected_call(self) -> None:
+        bus = evbus.Bus("unix:///nonexistent", outbox_events=1, outbox_full="reject")
+        bus.publish("row")
+        with self.assertRaises(evbus.Error) as caught:
+            asyncio.run(bus.apublish("row"))
+        self.assertEqual(caught.exception.code, evbus.Code.EFULL)
+        with contextlib.suppress(evbus.Error):
+            bus.close(0)
 
 
 class PublishWait(unittest.TestCase):
