@@ -39,8 +39,7 @@ static evbus *open_bus(const char *folder)
     snprintf(outbox, sizeof outbox, "%s/", folder); /* with the slash, it must be a directory */
     evbus_config *config = evbus_config_new();
     if (evbus_config_set(config, "outbox.file", outbox) < 0 ||
-        evbus_config_set(config, "outbox.full", "reject") < 0 || /* instead of dropping events */
-        evbus_config_set(config, "bus.mode", "hybrid") < 0 ||    /* never runs without Redis */
+        evbus_config_set(config, "bus.mode", "hybrid") < 0 || /* never runs without Redis */
         evbus_config_set(config, "log.stderr", "yes") < 0 ||
         evbus_config_load_env(config, NULL) < 0)
         errx(1, "%s", evbus_last_error());
