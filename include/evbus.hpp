@@ -421,13 +421,13 @@ public:
     {
         return checked(evbus_publish_event(raw(), event.raw(), flags));
     }
-    /* The future throws delivery_error. Do not wait for it on the bus's loop, where handlers run by
-     * default: that deadlocks. */
+    /* Publishes with EVBUS_CONFIRM. The future throws delivery_error. Do not wait for it on the
+     * bus's loop, where handlers run by default: that deadlocks. */
     [[nodiscard]] std::future<report> publish_report(const event &event, int flags = 0) const
     {
         auto promise = std::make_unique<std::promise<report>>();
         auto future = promise->get_future();
-        checked(evbus_publish_report(raw(), event.raw(), flags | EVBUS_REPORT_TIMEOUT,
+        checked(evbus_publish_report(raw(), event.raw(), flags | EVBUS_CONFIRM | EVBUS_REPORT_TIMEOUT,
                                      &bus::on_delivery_report, promise.get()));
         (void)promise.release();
         return future;

@@ -573,8 +573,10 @@ TEST_CASE("a delivery report has the outcome and the receivers")
     CHECK(event.position());
 
     const auto bus = local();
-    CHECK(bus.publish_report(evbus::event("task")).get().outcome == EVBUS_LOCAL_DONE);
-    CHECK(error_of([&] { (void)bus.publish_report(event); }).code() == EVBUS_EINVAL);
+    CHECK(bus.publish_report(evbus::event("task"), EVBUS_LOCAL_ONLY).get().outcome ==
+          EVBUS_LOCAL_DONE);
+    CHECK(error_of([&] { (void)bus.publish_report(event, EVBUS_LOCAL_ONLY); }).code() ==
+          EVBUS_EINVAL);
 }
 
 // An event in the outbox file may still be published by the next process.

@@ -8,7 +8,7 @@ import (
 )
 
 func TestEveryCallInheritsUnlessItHasItsOwnIDs(t *testing.T) {
-	bus := open(t, map[string]string{"correlation.inherit": "yes"})
+	bus := open(t, map[string]string{"bus.mode": "local-only", "correlation.inherit": "yes"})
 	seen := make(chan string, 9)
 	must(t, bus.Handle(background, "out", func(_ context.Context, event *evbus.Event) error {
 		seen <- event.Correlation + "/" + event.CauseID + "/" + event.Attrs["traceparent"]

@@ -34,7 +34,7 @@ func TestCallsWithAContextUseItsCorrelation(t *testing.T) {
 	reused, caused := &evbus.Event{Type: "out"}, &evbus.Event{Type: "out"}
 	caused.SetCause(&evbus.Event{ID: "cause", Correlation: "flow"})
 	must(t, bus.PublishContext(ctx, reused, 0))
-	_, err := bus.PublishReport(ctx, reused, 0)
+	_, err := bus.PublishReport(ctx, reused, evbus.LocalOnly)
 	must(t, err)
 	_, err = bus.Request(ctx, "out", nil)
 	must(t, err)

@@ -136,7 +136,7 @@ const (
 	OutcomeLocal   Outcome = C.EVBUS_LOCAL_DONE // it did not need Redis
 	OutcomeExpired Outcome = C.EVBUS_EXPIRED    // it waited longer than outbox.age or its TTL
 	OutcomeEvicted Outcome = C.EVBUS_EVICTED    // the outbox was full
-	OutcomeFailed  Outcome = C.EVBUS_FAILED     // Redis refused it, or the bus was closed first
+	OutcomeFailed  Outcome = C.EVBUS_FAILED     // Redis refused it, nobody got it, or the bus was closed first
 	OutcomeUnknown Outcome = C.EVBUS_UNKNOWN    // Redis has not answered, and may have it or still get it
 )
 
@@ -150,6 +150,8 @@ type Report struct {
 
 // PublishReport publishes an event and waits for its delivery report. If ctx ends after the event has
 // found room, it is still sent. Without a deadline, the wait ends as that of Flush, with OutcomeUnknown.
+// It also fails if the bus has no Redis, or if nothing has stored or received the event, unless flags or settings ask
+// for a local or unstored event.
 func (b *Bus) PublishReport(ctx context.Context, event *Event, flags Flags) (Report, error) {
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		flags |= C.EVBUS_REPORT_TIMEOUT
@@ -158,7 +160,7 @@ func (b *Bus) PublishReport(ctx context.Context, event *Event, flags Flags) (Rep
 	err := b.send(ctx, event, func(raw *C.evbus_event, _ bool) error {
 		return b.whenRoom(ctx, func() (retry bool, err error) {
 			got, err = b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
-				result := C.evbus_queue_publish(queue, raw, C.int(flags)|C.EVBUS_TRY, tag)
+				result := C.evbus_queue_publish(queue, raw, C.int(flags)|C.EVBUS_TRY|C.EVBUS_CONFIRM, tag)
 				retry = awaitsRoom(result)
 				return result
 			})

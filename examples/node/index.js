@@ -36,6 +36,7 @@ const DUPLICATE = -2;
 const FOLLOW_UP = 16;
 const NO_WAIT = 32; // the library must never block the event loop
 const TRY = 128; // room.js repeats the call
+const CONFIRM = 256;
 const REPORT_TIMEOUT = 64;
 /** @type {string} */
 const version = C.evbus_version();
@@ -218,8 +219,8 @@ class Bus {
     const { flags: given, fields } = splitFlags(options, this.#warn);
     const flags = given | TRY;
     return this.#send(type, data, fields, (event) => {
-      const attempt = () =>
-        this.#answers.start('evbus_queue_publish', [event, flags | REPORT_TIMEOUT], receiversOf, signal);
+      const parameters = [event, flags | CONFIRM | REPORT_TIMEOUT];
+      const attempt = () => this.#answers.start('evbus_queue_publish', parameters, receiversOf, signal);
       return this.#waiters.whenRoom({ event, type, flags, signal }, attempt);
     });
   }

@@ -44,7 +44,7 @@ test('every call inherits unless it has its own ids', async () => {
     const handle = async (event) => {
       await setImmediate();
       await bus.publishWaiting('out');
-      await bus.publishConfirmed('out');
+      await bus.publishConfirmed('out', undefined, { localOnly: true });
       await bus.request('out', 1, { timeout: 60000 });
       event.ack();
       bus.publish('out');

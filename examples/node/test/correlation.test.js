@@ -26,7 +26,7 @@ test('every call uses the id unless it has its own or a cause', async () => {
     assert.equal(currentCorrelation(), 'request');
     bus.publish('out');
     await bus.publishWaiting('out');
-    await bus.publishConfirmed('out');
+    await bus.publishConfirmed('out', undefined, { localOnly: true });
     bus.publish('out', 1, { correlation: 'own' });
     bus.publish('out', 1, { cause: { correlation: 'flow', attributes: {} } });
     withCorrelation(undefined, () => bus.publish('out'));

@@ -47,10 +47,11 @@ test('handlers get events in order, one at a time, even if they take long', asyn
 test('what a slow loop has not taken waits in the library, within its limit', async () => {
   const numbers = [];
   const events = bus.subscribe('number', { size: 3 });
-  for (let i = 0; i < 1000; i++) bus.publish('number', i);
+  for (let i = 0; i < 3; i++) bus.publish('number', i);
   await setTimeout(20);
+  assert.throws(() => bus.publish('number', 3), { code: 'EVBUS_EPARTIAL' });
   for await (const { data } of events) if (numbers.push(data) === 3) break;
-  assert.deepEqual(numbers, [997, 998, 999]);
+  assert.deepEqual(numbers, [0, 1, 2]);
 });
 
 test('leaving a plain loop does not drop the event that it has received', async () => {
@@ -67,7 +68,10 @@ test('leaving a plain loop does not drop the event that it has received', async 
 test('the events behind a slow handler wait within the limit', async () => {
   const seen = [];
   const burst = (...numbers) => numbers.forEach((number) => bus.publish('number', number));
-  bus.on('number', ({ data }) => seen.push(data) === 1 && burst(3, 4, 5, 6), { size: 3 });
+  bus.on('number', ({ data }) => seen.push(data) === 1 && burst(3, 4, 5, 6), {
+    size: 3,
+    full: 'drop-oldest',
+  });
   burst(0, 1, 2);
   await until(() => seen.includes(6));
   assert.deepEqual(seen, [0, 4, 5, 6]);
@@ -188,12 +192,13 @@ test('a synchronous burst reaches a handler of the same process', async () => {
   assert.equal(handled, 5000);
 });
 
-test('a burst beyond the configured backlog is logged', async () => {
+test('a burst beyond the configured backlog throws and is logged', async () => {
   const logger = recorder();
   const small = new Bus({ 'queue.size': 1000 }, { logger });
   let handled = 0;
   small.on('row', () => handled++);
-  for (let i = 0; i < 1001; i++) small.publish('row', i);
+  for (let i = 0; i < 1000; i++) small.publish('row', i);
+  assert.throws(() => small.publish('row', 1000), { code: 'EVBUS_EPARTIAL', message: /row/ });
   await small.close();
   assert.equal(handled, 1000);
   assert.match(logger.lines.join(), /row/);

@@ -25,7 +25,7 @@ class Causes(unittest.TestCase):
         async def handle(event: evbus.Event) -> None:
             await asyncio.sleep(0)
             await self.bus.apublish("out")
-            await self.bus.publish_report("out")
+            await self.bus.publish_report("out", flags=evbus.Flag.LOCAL_ONLY)
             await asyncio.to_thread(self.bus.publish, "out")
             self.bus.request("out", timeout=60)
             event.ack()

@@ -26,7 +26,7 @@ class Correlation(unittest.TestCase):
     async def use_every_call(self, **options: Any) -> None:
         self.bus.publish("out", **options)
         await self.bus.apublish("out", **options)
-        await self.bus.publish_report("out", **options)
+        await self.bus.publish_report("out", flags=evbus.Flag.LOCAL_ONLY, **options)
         self.bus.request("out", timeout=60, **options)
 
     def test_every_call_uses_the_id_of_its_block(self) -> None:

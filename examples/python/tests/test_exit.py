@@ -370,7 +370,7 @@ class Interrupt(WithRedis):
             silent + "with bus: time.sleep(60)",
             "evbus.Bus('unix:///nonexistent').wait()",
             full + "while True: bus.publish('n')",
-            full + "while True: bus.publish_report('n')",
+            full + "while True: bus.publish_report('n', flags=evbus.Flag.LOCAL_ONLY)",
         ):
             with self.subTest(waiting):
                 self.check(waiting)

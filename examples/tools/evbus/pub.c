@@ -690,9 +690,11 @@ static int run(struct cli *cli, int argc, char **argv)
         return status;
     if (cause_is_job() && !pub.wait && !(pub.publish_flags & EVBUS_BATCH))
         pub.publish_flags |= EVBUS_FOLLOW_UP;
+    if (pub.wait)
+        pub.publish_flags |= EVBUS_CONFIRM;
     pub.is_single = !pub.lines && !pub.envelope && pub.count == 1;
     pub.lost_lines.unit = pub.lines ? "line" : "event";
-    cli_default(cli, "outbox.full", "reject"); /* what is refused can wait for room */
+    cli_default(cli, "outbox.full", "reject"); /* a refused event can wait for -W */
     pub.bus = cli_open(cli);
     if (!pub.bus)
         return cli->status;

@@ -37,6 +37,14 @@ def report_identifies_a_duplicate(run: Run) -> None:
     same([subject.do("report", "task", "none", "id=a") for _ in range(2)], [["acked"], ["duplicate"]], "reports")
 
 
+@scenario("report")
+def report_fails_without_redis(run: Run) -> None:
+    no_server = ("redis.path=", "redis.ping.timeout=", "redis.connect.timeout=")
+    subject = run.subject(*no_server)
+    same(subject.answer(subject.send("report", "task", "none"))[:2], ["error", "EAWAY"], "the answer")
+    run.subject(*no_server, "bus.mode=local-only").do("report", "task", "none")
+
+
 @scenario("dead")
 def dead_letter_is_retried_and_dropped(run: Run) -> None:
     subject, peer = run.subject(), run.peer()

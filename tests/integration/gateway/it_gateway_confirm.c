@@ -56,6 +56,15 @@ START_TEST(without_redis_only_local_events_are_confirmed)
 }
 END_TEST
 
+START_TEST(event_that_reaches_nobody_gets_503)
+{
+    ck_assert_int_eq(server_command(server, "ACL SETUSER default resetkeys"), 0);
+    start(NULL);
+    answers(ask(NULL, confirmed, event), "503", "has not stored the event");
+    ends_well();
+}
+END_TEST
+
 /* One event is in the outbox, and the other waits for room. */
 START_TEST(open_outcome_gets_504)
 {
@@ -153,6 +162,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("gateway_confirm");
     add(suite, "statuses", status_follows_the_report);
     suite_add(suite, "without_redis", without_redis_only_local_events_are_confirmed, 60);
+    add(suite, "nobody", event_that_reaches_nobody_gets_503);
     add(suite, "open_outcome", open_outcome_gets_504);
     tcase_add_loop_test(add(suite, "waiting_bytes", requests_count_towards_waiting_bytes),
                         requests_count_towards_waiting_bytes, 1, 2);

@@ -41,6 +41,14 @@ START_TEST(pub_names_refused_lines)
 }
 END_TEST
 
+START_TEST(pub_wait_fails_if_nobody_has_the_event)
+{
+    ck_assert_int_eq(server_command(server, "ACL SETUSER default resetkeys"), 0);
+    expect_end(shell("evbus pub -W 60 --wait a"), 1, "has not stored the event");
+    expect_end(shell("evbus -X history.enabled=no pub -W 60 --wait a"), 0, "");
+}
+END_TEST
+
 /* Follow-ups have no delivery reports. */
 START_TEST(pub_names_unconfirmed_follow_ups)
 {
@@ -266,6 +274,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("tool: limits");
     add(suite, "refused_lines", pub_names_refused_lines);
+    add(suite, "pub_nobody", pub_wait_fails_if_nobody_has_the_event);
     add(suite, "follow_ups", pub_names_unconfirmed_follow_ups);
     suite_realtime(add(suite, "unanswered_lines", pub_names_unanswered_lines));
     add(suite, "rollback", pub_reports_events_that_redis_forgot);

@@ -82,6 +82,9 @@ impl Bus {
     }
 
     /// Publishes JSON data, or `None`. Returns `EVBUS_SENT_*` bits.
+    ///
+    /// It blocks while a full outbox or backlog drains. If one has stalled, the other receivers get
+    /// the event, and the error is `EVBUS_EPARTIAL`.
     pub fn publish<'a>(&self, kind: &str, json: impl Into<Option<&'a str>>) -> Result<i32> {
         let mut draft = Draft::new(kind);
         if let Some(json) = json.into() {
@@ -91,8 +94,8 @@ impl Bus {
     }
 
     /// Publishes an event with attributes or binary data. `flags` are `EVBUS_LOCAL_ONLY`,
-    /// `EVBUS_REDIS_ONLY`, `EVBUS_NO_HISTORY`, `EVBUS_BATCH` and `EVBUS_FOLLOW_UP` in [`sys`],
-    /// or 0. Returns `EVBUS_SENT_*` bits.
+    /// `EVBUS_REDIS_ONLY`, `EVBUS_NO_HISTORY`, `EVBUS_BATCH`, `EVBUS_FOLLOW_UP` and `EVBUS_NO_WAIT`
+    /// in [`sys`], or 0. Returns `EVBUS_SENT_*` bits.
     pub fn send(&self, draft: Draft, flags: i32) -> Result<i32> {
         let event = draft.finish()?;
         check(unsafe { sys::evbus_publish_event(self.raw(), event.raw(), flags) })

@@ -5,7 +5,7 @@
 //! use evbus::{sys, Bus, Draft};
 //!
 //! set_log(sys::EVBUS_LOG_WARNING, |_level, line| eprintln!("{line}"))?;
-//! let bus = Bus::open([("bus.name", "shop")])?;
+//! let bus = Bus::open([("bus.name", "shop"), ("bus.mode", "local-only")])?;
 //! bus.send_report(Draft::new("order.paid"), 0, |result| match result {
 //!     Ok(report) => println!("published {}", report.event.id()),
 //!     Err(failure) if failure.outcome == sys::EVBUS_UNKNOWN => eprintln!("in doubt: {failure}"),
@@ -74,7 +74,9 @@ pub trait Service {
     fn set_password(&self, password: &str) -> Result<(), Error>;
 
     /// Publishes like [`Bus::send`]. Unless that fails, the bus's loop calls `done` with the delivery
-    /// report, so `done` must not block.
+    /// report, so `done` must not block. The call fails if the bus has no Redis, and the report if
+    /// nothing has stored or received the event, unless flags or settings ask for a local or
+    /// unstored event.
     fn send_report<F>(&self, draft: Draft, flags: i32, done: F) -> Result<i32, Error>
     where
         F: FnOnce(Result<Report, DeliveryError>) + Send + 'static;
@@ -101,7 +103,7 @@ impl Service for Bus {
                 sys::evbus_publish_report(
                     self.raw(),
                     event.raw(),
-                    flags,
+                    flags | sys::EVBUS_CONFIRM,
                     Some(on_report::<F>),
                     user,
                 )

@@ -74,7 +74,7 @@ fn the_bus_survives_panics_of_a_logger_and_a_report() -> Result<(), Error> {
         }
     })?;
 
-    let bus = Bus::open([("bus.name", "logged")])?;
+    let bus = Bus::open([("bus.name", "logged"), ("bus.mode", "local-only")])?;
     bus.send_report(Draft::new("task"), 0, |_| panic!("an expected panic of a report"))?;
     assert_eq!(send(&bus)?.recv_timeout(LONG).unwrap().unwrap().outcome, sys::EVBUS_LOCAL_DONE);
     bus.close(LONG)?;

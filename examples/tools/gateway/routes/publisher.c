@@ -70,7 +70,7 @@ static int publish(evbus_event *event, int target, int flags, struct job *report
     if (!target && bus_is_connected(bus))
         target = EVBUS_REDIS_ONLY;
     flags |= target;
-    int rc = report ? evbus_publish_report(bus, event, flags, on_report, report)
+    int rc = report ? evbus_publish_report(bus, event, flags | EVBUS_CONFIRM, on_report, report)
                     : evbus_publish_event(bus, event, flags);
     publisher.gateway->figures.published += rc >= 0;
     return rc;
