@@ -23,7 +23,7 @@ func waitsOf(ctx context.Context, bus *evbus.Bus) <-chan error {
 
 func TestOnlyWaitsWithoutADeadlineEndInAnOutage(t *testing.T) {
 	store := evbustest.NewStore(t)
-	bus, err := evbus.Open(map[string]string{"log.level": "none"})
+	bus, err := evbus.Open(nil)
 	if err != nil {
 		t.Fatal(err)
 	}

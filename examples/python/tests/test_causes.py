@@ -66,9 +66,9 @@ class Causes(unittest.TestCase):
 
     def test_an_event_from_get_marks_no_later_work(self) -> None:
         with self.bus.events("in") as events:
-            for take in (events.get, lambda timeout: asyncio.run(events.aget(timeout))):
+            for is_async in (False, True):
                 self.bus.publish("in")
-                kept = take(60)
+                kept = asyncio.run(events.aget(60)) if is_async else events.get(60)
                 self.bus.publish(evbus.Event("out", id="later"))
                 self.expect("later")
                 self.assertEqual(kept.type, "in")
