@@ -579,13 +579,22 @@ TEST_CASE("a delivery report has the outcome and the receivers")
           EVBUS_EINVAL);
 }
 
+TEST_CASE("the destructor sends the outbox")
+{
+    const server server;
+    const evbus::settings settings{{"redis.url", server.url()}, {"close.timeout", "1m"}};
+    auto report = evbus::bus(settings).publish_report(evbus::event("task"));
+    CHECK(report.get().outcome == EVBUS_ACKED);
+}
+
 // An event in the outbox file may still be published by the next process.
 TEST_CASE("a delivery report tells a failure from an unknown outcome")
 {
     server server;
     server.stop();
     for (const int outcome : {EVBUS_FAILED, EVBUS_UNKNOWN}) {
-        evbus::settings settings{{"redis.url", server.url()}, {"outbox.bytes", "1MiB"}};
+        evbus::settings settings{
+            {"redis.url", server.url()}, {"outbox.bytes", "1MiB"}, {"close.timeout", "50ms"}};
         if (outcome == EVBUS_UNKNOWN)
             settings["outbox.file"] = server.folder() / "outbox";
         auto report = evbus::bus(settings).publish_report(evbus::event("task"));

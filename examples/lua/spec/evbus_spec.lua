@@ -561,7 +561,8 @@ describe("with Redis", function()
     it("a program may end with work outstanding", function()
         local program = [[
             local evbus = require("evbus")
-            local bus = assert(evbus.open({ ["redis.url"] = "unix://%s.gone", ["log.stderr"] = "no" }))
+            local bus = assert(evbus.open({ ["redis.url"] = "unix://%s.gone", ["log.stderr"] = "no",
+                ["close.timeout"] = "50ms" }))
             local all = assert(bus:subscribe(">"))
             bus:publish("a", 1)
             print(all:next(5).data)
