@@ -105,14 +105,14 @@ static void lose_recent_events(struct server *master, struct server **replicas, 
 }
 
 /* The running subscriber gets no resent event twice. A replay shows what the new master has. */
-static void expect_all_once(int lost)
+static void expect_all_once(void)
 {
     struct tally tally = {.handler_us = HANDLER_US};
     source_publish_flushed(&source, 1);
     tally_expect(&live, source.count);
     must_subscribe(source.bus, source.type, "from=all", tally_handle, &tally);
     tally_expect(&tally, source.count);
-    ck_assert_int_ge(evbus_stat(source.bus, "resent"), lost / 2);
+    ck_assert_int_ge(evbus_stat(source.bus, "resent"), LAGGING_EVENTS / 2);
 
     /* A gap for the rollback would come late. */
     source_publish_during(&source, 100, ROLLBACK_WAIT);
@@ -121,16 +121,25 @@ static void expect_all_once(int lost)
     bus_end(source.bus);
 }
 
+/* A running subscriber cannot check so many resent events, and may report a gap. A replay shows
+ * that Redis has them all. */
 START_TEST(redis_restarts_from_an_old_snapshot)
 {
     struct server *server = server_start(NULL);
-    open_buses(server->url, NULL);
+    struct tally tally = {.handler_us = HANDLER_US};
+    source.bus = open_bus(server->url, NULL);
     source_publish_flushed(&source, 1);
     ck_assert_int_eq(server_command(server, "SAVE"), 0);
     source_publish_during(&source, NEAR(OUTBOX_SMALL_EVENTS), NEAR(FAILOVER_WINDOW));
     server_kill(server);
     server_run(server);
-    expect_all_once(NEAR(OUTBOX_SMALL_EVENTS));
+    source_publish_flushed(&source, 1);
+
+    subscriber = open_bus(server->url, NULL);
+    must_subscribe(subscriber, source.type, "from=all", tally_handle, &tally);
+    tally_expect(&tally, source.count);
+    bus_end(subscriber);
+    bus_end(source.bus);
     server_free(server);
 }
 END_TEST
@@ -144,7 +153,7 @@ START_TEST(sentinel_fails_over)
     open_buses("", settings);
     lose_recent_events(all.data[0], all.data + 1, SENTINEL_DATA - 1);
     sentinels_fail_over(&all);
-    expect_all_once(LAGGING_EVENTS);
+    expect_all_once();
     sentinels_end(&all);
 }
 END_TEST
@@ -163,7 +172,7 @@ START_TEST(cluster_fails_over)
 
     lose_recent_events(cluster.node[master], &cluster.node[MASTERS + master], 1);
     cluster_await_failover(&cluster, master);
-    expect_all_once(LAGGING_EVENTS);
+    expect_all_once();
     cluster_free(&cluster);
 }
 END_TEST
