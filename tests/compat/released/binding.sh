@@ -48,9 +48,11 @@ lua)
     ;;
 node)
     tests=test failure='^ *not ok [0-9]+ - (.*)' end='^# tests [1-9]' singles='test/*.test.js'
+    # A listed test that fails leaves its bus open, which would keep the process alive.
+    last_test="test('the process ends', () => void globalThis.setTimeout(process.exit, 10000).unref());"
     run() { # the timeout also applies to each file as a whole
         sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d; /(toValue(/d" \
-            test/local.test.js && remove_unchanged &&
+            test/local.test.js && echo "$last_test" >>test/local.test.js && remove_unchanged &&
             echo '{"type": "module"}' >test/package.json &&
             npm install --no-save --no-package-lock --no-audit --no-fund --loglevel=error &&
             node --test --test-reporter=tap --test-timeout=120000 test/*.test.js
@@ -106,9 +108,7 @@ remove_unchanged() { # in the package; nothing if a file that others use has cha
 }
 
 listed() { # the entries for this run, as NAME|STEP
-    local prefix='(library +)?'
-    [ "$kind" = programs ] || prefix='(library +)'
-    sed -nE "s/^$prefix$language +(.*) \\| /\\2|/p" "$exceptions"
+    sed -nE "s/^(both|$kind) +$language +(.*) \\| /\\2|/p" "$exceptions"
 }
 
 run_tests() {
