@@ -295,7 +295,7 @@ START_TEST(line_says_whether_others_have_dropped_events)
     bus_hold_loop(bus, &is_held);
 
     publish(3);
-    bus_publish(bus, "u", "1");
+    ck_assert_int_eq(evbus_publish(bus, "u", "1"), EVBUS_EPARTIAL);
     evb_drops_flush(bus);
     ck_assert_int_eq(events, 3);
     publish(2);

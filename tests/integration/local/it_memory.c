@@ -54,7 +54,7 @@ static void publish_all(int flags)
     for (int n = 1; n <= suite_scaled(EVENTS); n++) {
         evbus_event *event = event_numbered("t", 0, n, 1000);
         int sent = evbus_publish_event(bus, event, flags);
-        ck_assert_msg(sent > 0, "%s", evbus_last_error());
+        ck_assert_msg(sent > 0 || sent == EVBUS_EPARTIAL, "%s", evbus_last_error());
         evbus_event_unref(event);
     }
 }
@@ -142,7 +142,7 @@ START_TEST(loop_stalled_for_10_seconds)
     int64_t entered = now_us();
     publish_all(0);
     for (int n = 0; n < suite_scaled(EVENTS); n++)
-        bus_publish(bus, "hold", "\"0123456789012345678901234567890123456789\"");
+        evbus_publish(bus, "hold", "\"0123456789012345678901234567890123456789\"");
     flood_from_outside();
     expect_growth("loop stalled", before, OUTBOX_MIB + QUEUE_MIB);
     ck_assert_int_eq(atomic_load(&seen), suite_scaled(EVENTS)); /* inline ones notice nothing */

@@ -125,7 +125,7 @@ START_TEST(the_bus_ends_meanwhile)
 {
     for (int round = suite_rounds(200); round > 0; round--) {
         pthread_t puller;
-        evbus *bus = bus_with("bus.name", "short", NULL);
+        evbus *bus = bus_with("bus.name", "short", "publish.wait", "0", NULL);
         evbus_queue *queue = evbus_queue_open(bus, "size=2");
         evbus_sub *sub = evbus_queue_subscribe(queue, "t", NULL, 0);
         for (int n = 0; n < 10; n++)

@@ -94,7 +94,8 @@ START_TEST(slow_jobs_are_rarely_repeated)
         ck_assert_int_eq(evbus_stat(member, "group_dead"), 0);
         ck_assert(wait_more(&wait));
     }
-    ck_assert_int_eq(evbus_close(member, suite_patience(SOON)), 0);
+    int rc = evbus_close(member, suite_patience(SOON));
+    ck_assert_int_eq(rc, evbus_stat(member, "evicted") > 0 ? EVBUS_EFULL : 0);
     printf("workload %d: %d runs, %d duplicates\n", _i, runs, duplicates);
     ck_assert_int_le(runs, workload->runs_most);
     ck_assert_int_le(duplicates, workload->duplicates_most);

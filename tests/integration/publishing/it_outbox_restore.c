@@ -179,7 +179,7 @@ START_TEST(drop_oldest_drops_restored_events_first)
     evbus *from = OFFLINE(nowhere, NULL);
     publish(from, 1, 1, EACH);
     bus_end(from);
-    from = OFFLINE(nowhere, "outbox.events", "20", NULL);
+    from = OFFLINE(nowhere, "outbox.events", "20", "outbox.full", "drop-oldest", NULL);
     for (int n = 1; n <= EACH; n++) {
         publish(from, 0, n, n);
         expect_stat(from, "evicted", n, SOON);
@@ -224,9 +224,10 @@ START_TEST(backlog_above_a_lowered_limit_is_sent_whole)
     /* From now on the lower limit applies. */
     server_kill(server);
     expect_mode(from, EVBUS_MODE_DEGRADED, SOON);
-    for (int n = 1; n <= BACKLOG / 2; n++)
-        ck_assert_int_ge(publish_numbered(from, types[0], 0, n), 0);
-    expect_stat(from, "evicted", 1, SOON);
+    int rc = 0;
+    for (int n = 1; n <= BACKLOG / 2 && rc >= 0; n++)
+        rc = publish_numbered(from, types[0], 0, n);
+    ck_assert_int_eq(rc, EVBUS_EPARTIAL);
     bus_end(from);
     server_free(server);
 }
@@ -235,7 +236,7 @@ END_TEST
 START_TEST(new_events_displace_a_large_backlog_one_by_one)
 {
     leave_backlog();
-    evbus *bus = OFFLINE(nowhere, "outbox.events", "20", NULL);
+    evbus *bus = OFFLINE(nowhere, "outbox.events", "20", "outbox.full", "drop-oldest", NULL);
     publish(bus, 1, 1, 2 * EACH);
     expect_stat(bus, "evicted", 2 * EACH, SOON);
     bus_end(bus);
@@ -403,7 +404,7 @@ START_TEST(unanswered_events_do_not_block_drop_oldest)
 {
     struct server *server = server_start(NULL);
     evbus *bus = server_bus(server, "outbox.file", file, "outbox.bytes", "64KiB", "outbox.events",
-                            "16", NULL);
+                            "16", "outbox.full", "drop-oldest", NULL);
     expect_connected(bus, SOON);
     publish(bus, 1, 1, 1); /* so that the scripts' bytes cannot pass for those of the next event */
     ck_assert_int_eq(evbus_flush(bus, suite_patience(SOON)), 0);

@@ -65,7 +65,7 @@ END_TEST
 /* Nor for a Redis that has gone; what was asked for is nobody's then. */
 START_TEST(close_while_away)
 {
-    char asked[] = "take evbus:claim:c:t.a", closed[] = "closed:0 ";
+    char asked[] = "take evbus:claim:c:t.a", closed[] = "closed:-7 ";
     answer_with("", 0);
     publish_id("t.a");
     await_call(asked);
