@@ -427,8 +427,9 @@ public:
     {
         auto promise = std::make_unique<std::promise<report>>();
         auto future = promise->get_future();
-        checked(evbus_publish_report(raw(), event.raw(), flags | EVBUS_CONFIRM | EVBUS_REPORT_TIMEOUT,
-                                     &bus::on_delivery_report, promise.get()));
+        flags |= EVBUS_CONFIRM | EVBUS_REPORT_TIMEOUT;
+        checked(evbus_publish_report(raw(), event.raw(), flags, &bus::on_delivery_report,
+                                     promise.get()));
         (void)promise.release();
         return future;
     }

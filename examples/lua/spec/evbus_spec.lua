@@ -207,25 +207,6 @@ describe("a bus without Redis", function()
         own:close(0)
     end)
 
-    it("exceeds the outbox's limit instead of waiting in a coroutine with evbus.poll", function()
-        local own, bytes = open("bulk"), ("x"):rep(700000)
-        local pid = run(("redis-cli -s %s info server"):format(socket)):match("process_id:(%d+)")
-        local function publish()
-            return select(3, own:publish("bulk", bytes, { bytes = true, no_history = true })) or "accepted"
-        end
-        evbus.poll = error
-        run("kill -STOP " .. pid)
-        local result
-        repeat
-            result = publish()
-        until result ~= "accepted"
-        local on_loop = coroutine.wrap(publish)()
-        run("kill -CONT " .. pid)
-        evbus.poll = nil
-        assert.are.same({ "EPARTIAL", "accepted" }, { result, on_loop })
-        assert(own:close(30))
-    end)
-
     it("shows no password in its errors", function()
         local function check(settings)
             local _, result, message = pcall(evbus.open, settings)
@@ -355,6 +336,25 @@ describe("with Redis", function()
     teardown(function()
         stop_redis()
         run("rm -r " .. folder)
+    end)
+
+    it("exceeds the outbox's limit instead of waiting in a coroutine with evbus.poll", function()
+        local own, bytes = open("bulk"), ("x"):rep(700000)
+        local pid = run(("redis-cli -s %s info server"):format(socket)):match("process_id:(%d+)")
+        local function publish()
+            return select(3, own:publish("bulk", bytes, { bytes = true, no_history = true })) or "accepted"
+        end
+        evbus.poll = error
+        run("kill -STOP " .. pid)
+        local result
+        repeat
+            result = publish()
+        until result ~= "accepted"
+        local on_loop = coroutine.wrap(publish)()
+        run("kill -CONT " .. pid)
+        evbus.poll = nil
+        assert.are.same({ "EPARTIAL", "accepted" }, { result, on_loop })
+        assert(own:close(30))
     end)
 
     it("events reach others, also after an outage", function()
