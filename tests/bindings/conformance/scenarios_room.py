@@ -58,7 +58,7 @@ def awaited_burst_arrives_whole(run: Run) -> None:
     subject.subscribe("in", "in")
     subject.publish("out", ["first"], "@do=hold")
     subject.started("out", 1)
-    subject.send("publish", "in", "none", "id=burst", f"@do={','.join(['await', 'confirm'] * ROOM)}")
+    subject.send("publish", "in", "none", "id=burst", f"@do={','.join(['await'] * 2 * ROOM)}")
     until(lambda: subject.stat("out", "queued") > 0, "the backlog to fill")
     subject.do("open", "first")
     subject.finished("in", 1)
