@@ -482,7 +482,8 @@ TEST_CASE("health and statistics are JSON")
 
 TEST_CASE("a correlation guard restores the previous id")
 {
-    evbus::bus bus(evbus::settings{{"bus.mode", "local-only"}});
+    // An inherited id would look like the thread's.
+    evbus::bus bus(evbus::settings{{"bus.mode", "local-only"}, {"correlation.inherit", "no"}});
     std::vector<std::string> seen;
     const auto record = bus.subscribe("out", "deliver=inline", [&](const evbus::event &event) {
         seen.emplace_back(event.correlation() == event.id() ? "none" : event.correlation());

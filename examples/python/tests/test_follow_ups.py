@@ -163,8 +163,8 @@ class FollowUps(WithRedis):
             self.recover()
             until(lambda: self.acknowledged(bus) == 4, 60)
 
-    def test_only_a_cause_passes_on_its_correlation_id(self) -> None:
-        bus = self.open()
+    def test_without_inheritance_only_a_cause_passes_on_its_correlation_id(self) -> None:
+        bus = self.open(correlation_inherit=False)
         with bus.events("job", group="crew") as jobs, bus.events("out") as results:
             jobs.wait(60)
             bus.publish("job")
