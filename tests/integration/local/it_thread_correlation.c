@@ -200,7 +200,8 @@ static const char *const deliveries[] = {"deliver=inline", "deliver=loop", "deli
 
 START_TEST(each_handler_call_starts_without_an_id)
 {
-    start(bus_with("workers", "1", NULL));
+    /* An inherited id would look like the thread's. */
+    start(bus_with("workers", "1", "correlation.inherit", "no", NULL));
     bus_subscribe(bus, "in", deliveries[_i], publish_and_set, NULL);
     bus_subscribe(bus, "in", deliveries[_i], publish_and_set, NULL);
     set("request");

@@ -1,5 +1,12 @@
-/* oversize.c - fails an event that makes Redis close the connection. Loop only. */
-#include "redis/shard/oversize.h"
+/*
+ * shard_oversize.c - fails an event that is too large for Redis, so that it blocks no later one.
+ *
+ * At client-query-buffer-limit, Redis closes the connection without a reply, which looks like any
+ * other disconnection. So a large event that has been in flight at two of them is held back for a
+ * pause on each new connection. It fails only if several connections in a row outlast their pause,
+ * and end as soon as the event is sent. A connection that ends during a pause clears the event.
+ * Loop only.
+ */
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/minmax.h"
@@ -70,11 +77,15 @@ void evb_oversize_note_loss(struct evb_redis *redis, int error)
  * connection for the others. */
 static bool has_turn(struct evb_redis *redis)
 {
-    struct evb_redis *shards[EVB_RIDERS];
-    size_t count = evb_redis_sharers(redis, shards);
-    for (size_t i = 0; i < count && shards[i] != redis; i++)
-        if (is_suspect(shards[i], evb_outbox_find(&shards[i]->outbox, EVB_FIND_OWED)))
+    const struct evb_link *link = &redis->publisher.link;
+    EVB_LIST_EACH(&redis->outbox.account->outboxes, node) {
+        struct evb_redis *other = evb_container(node, struct evb_redis, outbox.node);
+        if (other == redis)
+            break;
+        bool shares = other->publisher.link.door && other->publisher.link.trunk == link->trunk;
+        if (shares && is_suspect(other, evb_outbox_find(&other->outbox, EVB_FIND_OWED)))
             return false;
+    }
     return true;
 }
 
