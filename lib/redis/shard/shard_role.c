@@ -151,7 +151,7 @@ bool evb_redis_take_tracking(struct evb_redis *redis, const struct evb_reply *re
 
 /* ---- telling servers apart ---- */
 
-/* Redis subtracts whole seconds, so the uptime can be up to a second longer. */
+/* Redis subtracts whole seconds, so the uptime can be up to a second shorter. */
 static int64_t read_start_ms(const char *info)
 {
     static const char name[] = "\nuptime_in_seconds:";
@@ -159,7 +159,7 @@ static int64_t read_start_ms(const char *info)
     int64_t seconds = field ? strtoll(field + sizeof name - 1, NULL, 10) : -1;
     if (seconds < 0 || seconds > INT32_MAX)
         return INT64_MIN;
-    return evb_clock_rough_ms() - (seconds + 1) * 1000;
+    return evb_clock_rough_ms() - (seconds - 1) * 1000;
 }
 
 static void on_info(const struct evb_reply *reply, void *user)

@@ -30,7 +30,7 @@ static void forget_needless(struct evb_redis *redis, const struct evb_reply *mar
 {
     if (evb_reply_fits(mark, "_") && evb_redis_has_kept_running(redis))
         evb_outbox_forget_unchecked(&redis->outbox);
-    if (redis->role.id[0] && evb_redis_has_moved(redis))
+    if (redis->role.id[0] && !redis->role.demoted && evb_redis_has_moved(redis))
         evb_outbox_forget_unstored(&redis->outbox, redis->role.started_ms);
 }
 

@@ -230,7 +230,7 @@ START_TEST(resent_events_do_not_hide_trimmed_ones)
 {
     static struct matches gaps = {.text = "\"pattern\":\"t\""};
     static atomic_int live;
-    evbus *publisher = open_bus("failover.window", "60s"), *bus = open_bus(NULL, NULL);
+    evbus *publisher = open_bus(NULL, NULL), *bus = open_bus(NULL, NULL);
     bus_subscribe(bus, "evbus.gap", NULL, count_gap, &gaps);
     ck_assert_int_eq(
         evbus_sub_wait(bus_subscribe(bus, "t", NULL, handle_count, &live), suite_patience(SOON)),
@@ -259,10 +259,19 @@ START_TEST(resent_events_do_not_hide_trimmed_ones)
 }
 END_TEST
 
-START_TEST(explicit_window_resends)
+static int uptime_seconds(struct server *server)
+{
+    char *info = server_text(server, "INFO server");
+    int seconds = atoi(strstr(info, "uptime_in_seconds:") + strlen("uptime_in_seconds:"));
+    free(info);
+    return seconds;
+}
+
+START_TEST(window_resends_to_a_new_master)
 {
     const char *type = _i ? "live" : "t";
-    evbus *publisher = open_bus("failover.window", "60s");
+    EXPECT_SOON(!_i || uptime_seconds(new) >= 3); /* a younger one may be the old one, restarted */
+    evbus *publisher = open_bus(NULL, NULL);
     promote();
     record(open_bus(NULL, NULL), type, NULL);
     publish(publisher, type, 0, 1, 10);
@@ -276,7 +285,7 @@ END_TEST
 START_TEST(closing_resends_the_window_or_warns)
 {
     ck_assert_int_ge(server_command(old, "ACL SETUSER default -client"), 0); /* no flush notice */
-    evbus *publisher = open_bus("failover.window", "60s");
+    evbus *publisher = open_bus(NULL, NULL);
     log_watch(publisher);
     promote();
     publish(publisher, "t", 0, 1, 10);
@@ -295,7 +304,7 @@ END_TEST
 
 START_TEST(window_resends_nothing_to_the_same_server)
 {
-    evbus *publisher = open_bus("failover.window", "60s");
+    evbus *publisher = open_bus(NULL, NULL);
     publish(publisher, "live", 0, 1, 10);
     ck_assert_int_gt(server_command(old, "CLIENT KILL TYPE pubsub"), 0);
     expect_stat(publisher, "connects", 2, SOON);
@@ -317,7 +326,7 @@ static void await_recovery(evbus *bus, evbus *publisher)
 static int64_t gaps_after_rollback(const char *options, const char *second_window)
 {
     evbus *bus = open_bus("redis.ping.interval", "50ms");
-    evbus *first = open_bus("failover.window", "60s");
+    evbus *first = open_bus(NULL, NULL);
     evbus *second = open_bus("failover.window", second_window);
     record(bus, "t", options);
     publish(first, "t", 0, 1, 10);
@@ -349,7 +358,7 @@ END_TEST
 START_TEST(resent_events_fill_a_rollback_during_a_replay)
 {
     evbus *bus = open_bus(NULL, NULL);
-    evbus *publisher = open_bus("failover.window", "60s");
+    evbus *publisher = open_bus(NULL, NULL);
     publish(publisher, "t", 0, 1, 10);
     record(bus, "t", "from=all");
     await_event(0, 10);
@@ -384,7 +393,7 @@ int main(int argc, char **argv)
     tcase_add_test(tcase, flushing_another_database_disturbs_nothing);
     tcase_add_loop_test(tcase, unstored_event_for_a_replica_is_resent_or_unknown, 0, 2);
     tcase_add_test(tcase, unstored_events_before_a_demotion_are_reported);
-    tcase_add_loop_test(tcase, explicit_window_resends, 0, 2);
+    tcase_add_loop_test(tcase, window_resends_to_a_new_master, 0, 2);
     tcase_add_loop_test(tcase, resent_events_do_not_hide_trimmed_ones, 0, 1);
     tcase_add_loop_test(tcase, closing_resends_the_window_or_warns, 0, 2);
     tcase_add_test(tcase, window_resends_nothing_to_the_same_server);

@@ -221,13 +221,11 @@ START_TEST(outbox_file_is_resent_only_after_a_restart)
 }
 END_TEST
 
-/* The clock jumps without heartbeats, so the events are still in the window. */
+/* They would arrive behind newer ones. */
 START_TEST(restart_repeats_no_unstored_events)
 {
-    bus = server_bus(server, "reconnect.max.retries", "0", "history.enabled", "no",
-                     "redis.ping.interval", "1h", NULL);
+    open_publisher("history.enabled", "no");
     publish(EVENTS);
-    ck_assert(clock_advance(WINDOW_MS / 2, NULL));
     ck_assert_int_eq(evbus_stat(bus, "failover_events"), EVENTS);
     restart();
     ck_assert_int_eq(evbus_stat(bus, "resent"), 0);
