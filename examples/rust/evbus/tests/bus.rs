@@ -414,7 +414,7 @@ fn no_error_shows_a_password() {
 }
 
 #[test]
-fn a_loop_passes_on_its_correlation_id_and_a_kept_event_does_not() -> Result<()> {
+fn a_loop_passes_on_its_correlation_id_and_a_kept_event_does_not() -> Result<(), Error> {
     let bus = Bus::open([("bus.mode", "local-only")])?;
     let (inputs, outputs) = (bus.queue("")?, bus.queue("")?);
     let _subscriptions = (inputs.subscribe("in", "")?, outputs.subscribe("out", "")?);
