@@ -25,12 +25,17 @@ static int wait_for_release(evbus_sub *sub, evbus_event *event, void *user)
     return handle_count(sub, event, &handled);
 }
 
-static void publish(evbus *bus, int count, const char *json)
+static int count_accepted(evbus *bus, int count, const char *json)
 {
     int accepted = 0;
     for (int i = 0; i < count; i++)
         accepted += evbus_publish(bus, "row", json) > 0;
-    ck_assert_int_eq(accepted, count);
+    return accepted;
+}
+
+static void publish(evbus *bus, int count, const char *json)
+{
+    ck_assert_int_eq(count_accepted(bus, count, json), count);
 }
 
 static const char *large_json(void) /* 64 KiB */
@@ -51,7 +56,7 @@ START_TEST(handler_receives_a_burst)
     evbus_sub *sub = bus_subscribe(bus, "row", deliveries[_i], wait_for_release, NULL);
     publish(bus, 1, NULL);
     expect_count(&begun, 1, SOON);
-    publish(bus, BURST + 1, "{\"id\":7}");
+    ck_assert_int_eq(count_accepted(bus, BURST + 1, "{\"id\":7}"), BURST);
     ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 1);
     atomic_store(&released, 1);
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
@@ -82,7 +87,9 @@ START_TEST(queue_holds_up_to_its_limits)
     evbus *bus = bus_with("bus.mode", "local-only", limits[_i].setting, limits[_i].value, NULL);
     evbus_queue *queue = evbus_queue_open(bus, limits[_i].options);
     evbus_sub *sub = evbus_queue_subscribe(queue, "row", NULL, 0);
-    publish(bus, limits[_i].published, limits[_i].large ? large_json() : NULL);
+    int accepted =
+        count_accepted(bus, limits[_i].published, limits[_i].large ? large_json() : NULL);
+    ck_assert_int_eq(evbus_queue_stat(queue, "queued"), accepted);
     ck_assert_int_ge(evbus_queue_stat(queue, "queued"), limits[_i].least);
     ck_assert_int_le(evbus_queue_stat(queue, "queued"), limits[_i].most);
     evbus_unsubscribe(sub);

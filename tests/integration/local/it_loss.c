@@ -760,7 +760,7 @@ static const struct {
 START_TEST(event_above_bytes_is_logged)
 {
     static atomic_int handled;
-    open_bus("which exceeds bytes=10240", NULL, NULL);
+    open_bus("which exceeds bytes=10240", "queue.full", "drop-newest");
     if (small[_i].limits)
         subscribe_queue(small[_i].limits, small[_i].options);
     else
@@ -810,13 +810,7 @@ END_TEST
 
 /* ---- warnings ---- */
 
-static const struct {
-    const char *options, *warning;
-} slow[] = {
-    {"durable=d", "full=lag reads the rest later; "},
-    {"durable=d ack=explicit", "full=lag reads the rest later; "},
-    {NULL, "full=lag reads the rest later, but drops local events; "},
-};
+static const char *const slow[] = {"durable=d", "durable=d ack=explicit", NULL};
 
 static bool is_warned_of_more(void *unused)
 {
@@ -826,10 +820,10 @@ static bool is_warned_of_more(void *unused)
 }
 
 /* Taking the first event shows that a durable subscription has its lease. */
-START_TEST(slow_warning_says_whether_own_events_are_dropped)
+START_TEST(slow_warning_says_that_the_rest_is_read_later)
 {
-    open_bus(slow[_i].warning, NULL, NULL);
-    subscribe_queue("size=2", slow[_i].options);
+    open_bus("full=lag reads the rest later; ", NULL, NULL);
+    subscribe_queue("size=2", slow[_i]);
     publish_stored(bus, 1, "1");
     take(1);
     ck_assert(until(is_warned_of_more, NULL, SOON));
@@ -893,7 +887,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, closing_counts_a_backlog_that_nobody_takes, 120,
                    sizeof unread / sizeof *unread);
     suite_add(suite, NULL, jobs_that_return_to_their_group_are_not_dropped, 120);
-    suite_add_loop(suite, NULL, slow_warning_says_whether_own_events_are_dropped, 120,
+    suite_add_loop(suite, NULL, slow_warning_says_that_the_rest_is_read_later, 120,
                    sizeof slow / sizeof *slow);
     suite_add(suite, NULL, later_without_keeping_is_logged_for_the_last_call, 120);
     return suite_run(suite, argc, argv);
