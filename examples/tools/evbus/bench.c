@@ -136,7 +136,14 @@ static int publish_all(struct bench *bench)
             continue;
         }
         stamp(bench);
-        if (evbus_publish(bench->from, bench->type, bench->data) < 0) {
+        int rc = evbus_publish(bench->from, bench->type, bench->data);
+        if (rc == EVBUS_EFULL) {
+            if (is_stalled(bench, i + 1))
+                return give_up(bench);
+            usleep(200);
+            continue;
+        }
+        if (rc < 0) {
             cli_error("%s", evbus_last_error());
             return CLI_ERROR;
         }
@@ -234,6 +241,7 @@ static int run(struct cli *cli, int argc, char **argv)
         return cli_usage("bench", "unexpected argument \"%s\"", cli->words[0]);
     pthread_mutex_init(&bench.lock, NULL);
     portable_cond_init(&bench.changed);
+    cli_default(cli, "outbox.full", "reject"); /* a refused event can wait for -W */
     cli->logs_warnings = true; /* such as events that Redis refuses */
     int status = isolate(cli);
     if (status == CLI_OK)
