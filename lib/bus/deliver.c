@@ -97,9 +97,10 @@ static EVB_NOINLINE void leave_closed(struct evbus *bus, struct evb_thread *thre
 }
 
 /* The reference of EVB_GIVEN goes to the last subscriber, if that one keeps the event. */
-static inline EVB_HOT int walk(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
-                               unsigned how, const struct evb_via *only,
-                               const struct evb_skips *skips)
+static inline __attribute__((always_inline)) int walk(struct evbus *bus, struct evb_thread *thread,
+                                                      evbus_event *event, unsigned how,
+                                                      const struct evb_via *only,
+                                                      const struct evb_skips *skips)
 {
     const struct evb_snapshot *snapshot = evb_registry_snapshot_of(&bus->registry, thread, event);
     if (!snapshot) {
@@ -122,6 +123,12 @@ static inline EVB_HOT int walk(struct evbus *bus, struct evb_thread *thread, evb
     else
         evb_hazard_release(thread);
     return 0;
+}
+
+static EVB_NOINLINE int walk_rarely(struct evbus *bus, struct evb_thread *thread,
+                                    evbus_event *event, unsigned how, const struct evb_skips *skips)
+{
+    return walk(bus, thread, event, how, NULL, skips);
 }
 
 bool evb_deliver_may_defer(const struct evb_thread *thread, const evbus_event *event)
@@ -159,7 +166,7 @@ static void walk_later(struct evb_thread *thread, const struct evb_deferred *lat
     if (bus->generation != evb_fork_generation() || /* a handler may have forked */
         (atomic_load(&bus->state) == EVB_BUS_CLOSED && evb_registry_is_empty(&bus->registry)))
         evbus_event_unref(later->event);
-    else if (walk(bus, thread, later->event, later->how, NULL, later->skips) != 0)
+    else if (walk_rarely(bus, thread, later->event, later->how, later->skips) != 0)
         evb_drop_local(&bus->metrics, EVB_DROP_NO_MEMORY, NULL, 1);
     evb_hazard_release(thread);
 }
@@ -193,7 +200,8 @@ deliver(struct evbus *bus, struct evb_thread *thread, evbus_event *event, unsign
     if (thread->delivering)
         return defer(bus, thread, event, how, skips);
     thread->delivering = true;
-    int rc = walk(bus, thread, event, how, only, skips);
+    int rc = skips ? walk_rarely(bus, thread, event, how, skips)
+                   : walk(bus, thread, event, how, only, NULL);
     if (thread->deferred)
         deliver_deferred(thread);
     thread->delivering = false;

@@ -100,8 +100,8 @@ int evb_fifo_push(struct evb_fifo *fifo, struct evb_fifo_item item)
 
 int evb_fifo_append(struct evb_fifo *fifo, struct evb_fifo_item item)
 {
-    struct evb_chunk *chunk = newest(fifo);
-    if (chunk) {
+    struct evb_chunk *chunk = fifo->newest;
+    if ((chunk && chunk->end < EVB_CHUNK_ITEMS) || (chunk = newest(fifo))) {
         append(fifo, chunk, item, item.event->size);
         return 0;
     }

@@ -857,7 +857,7 @@ static inline bool wants(const evbus_sub *sub, unsigned how)
 static inline __attribute__((always_inline)) bool deliver(evbus_sub *sub, unsigned how,
                                                           const struct caller *by)
 {
-    if (!wants(sub, how)) {
+    if (__builtin_expect(!wants(sub, how), 0)) {
         if (how & EVB_FROM_REDIS && atomic_load(&sub->scope) & EVB_REDIS_CUT_OFF)
             count_missed_inline(sub, how, EVB_DROP_UNHANDLED);
         return false;
