@@ -41,7 +41,7 @@ func TestCallsWithAContextUseItsCorrelation(t *testing.T) {
 	must(t, bus.PublishContext(evbus.WithCorrelation(ctx, ""), reused, 0))
 	must(t, bus.PublishContext(ctx, &evbus.Event{Type: "out", Correlation: "own"}, 0))
 	must(t, bus.PublishContext(ctx, caused, 0))
-	for _, expected := range []string{"request/", "request/", "request/", "none/", "own/", "flow/"} {
+	for _, expected := range []string{"request/", "request/", "request/", "none/", "own/", "flow/cause"} {
 		equal(t, take(t, seen), expected)
 	}
 	err = bus.PublishContext(evbus.WithCorrelation(ctx, "two\nlines"), reused, 0)

@@ -242,7 +242,7 @@ static int run(struct cli *cli, int argc, char **argv)
     pthread_mutex_init(&bench.lock, NULL);
     portable_cond_init(&bench.changed);
     cli_default(cli, "outbox.full", "reject"); /* a refused event can wait for -W */
-    cli->logs_warnings = true; /* such as events that Redis refuses */
+    cli->logs_warnings = true;                 /* such as events that Redis refuses */
     int status = isolate(cli);
     if (status == CLI_OK)
         status = prepare(cli, &bench);
