@@ -15,7 +15,8 @@ struct subject {
     struct evb_buf name; /* for the log */
     const char *remedy;
     int64_t max_events, max_bytes;
-    int full; /* EVB_FULL_* */
+    int full;      /* EVB_FULL_* */
+    bool may_drop; /* the program has chosen that policy */
 };
 
 static void tell_event(struct evbus *bus, struct subject *subject, const struct evb_slow_news *news)
@@ -34,6 +35,16 @@ static void tell_event(struct evbus *bus, struct subject *subject, const struct 
     evb_deliver_system(bus, news->over ? EVB_TYPE_SLOW_END : EVB_TYPE_SLOW, json);
 }
 
+static const char *consequence(const struct subject *subject)
+{
+    if (subject->full == EVB_FULL_LAG)
+        return "full=lag reads the rest later";
+    if (!subject->may_drop)
+        return "without a history, it misses what does not fit";
+    return subject->full == EVB_FULL_DROP_OLDEST ? "full=drop-oldest drops the overflow"
+                                                 : "full=drop-newest drops the overflow";
+}
+
 /* A line a second at the most and one for its end: one at its limit may come and go at any pace. */
 static void log_edge(struct evbus *bus, struct evb_slow *slow, const struct subject *subject,
                      const struct evb_slow_news *news)
@@ -50,11 +61,9 @@ static void log_edge(struct evbus *bus, struct evb_slow *slow, const struct subj
         return;
     evb_log(&bus->log, EVB_LOG_ROUTINE,
             "%s is slow: %lld events (size=%lld) with %lld bytes (bytes=%lld) fill its backlog; "
-            "full=%s %s; %s",
+            "%s; %s",
             name, (long long)news->events, (long long)subject->max_events, (long long)news->bytes,
-            (long long)subject->max_bytes, policies[subject->full],
-            subject->full != EVB_FULL_LAG ? "drops the overflow" : "reads the rest later",
-            subject->remedy);
+            (long long)subject->max_bytes, consequence(subject), subject->remedy);
 }
 
 /* Reports what has happened to slow->owner, which is a subscription or a queue. */
@@ -85,7 +94,8 @@ static void describe_sub(void *owner, struct subject *subject)
         .remedy = "use a faster handler or deliver=workers, or raise size= and bytes=",
         .max_events = lanes ? lanes->max_events : sub->max_events,
         .max_bytes = lanes ? lanes->max_bytes : sub->max_bytes,
-        .full = lanes ? lanes->full : sub->full};
+        .full = lanes ? lanes->full : sub->full,
+        .may_drop = sub->may_drop};
     evb_json_begin(&subject->json, NULL, '{');
     evb_json_text(&subject->json, "pattern", entry->pattern);
     evb_buf_printf(&subject->name, "the subscription to %s", entry->pattern);
@@ -130,7 +140,8 @@ static void describe_queue(void *owner, struct subject *subject)
     *subject = (struct subject){.remedy = "pull faster, or raise size= and bytes=",
                                 .max_events = limits.events,
                                 .max_bytes = limits.bytes,
-                                .full = queue->fifo.full};
+                                .full = queue->fifo.full,
+                                .may_drop = queue->may_drop};
     evbus_sub *subs[NAMED];
     int listed, live = evb_queue_list_subs(queue, subs, NAMED, &listed);
     evb_json_begin(&subject->json, NULL, '{');

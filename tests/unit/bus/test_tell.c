@@ -159,6 +159,7 @@ START_TEST(the_log)
     ck_assert_msg(
         strncmp(story, "W:the subscription to t.> is slow: 4 events (size=4) with ", 58) == 0, "%s",
         story);
+    ck_assert_ptr_nonnull(strstr(story, "; without a history, it misses what does not fit; "));
     char *end = strstr(story, " I:");
     ck_assert_msg(end != NULL, "%s", story);
     memmove(story, end + 1, strlen(end));
