@@ -22,7 +22,7 @@ export PKG_CONFIG_PATH=$work LD_LIBRARY_PATH=$B EVBUS_LIBRARY=$B/libevbus.so.0
 #   failure  matches the line that reports a failed test, and captures the name
 #   end      matches a line that only a complete run prints
 #   run      runs the tests in the package
-#   run_one  then runs the test with this name again
+#   run_one  then runs one test again; takes its name and the settings that are in the environment
 #   singles  optional: a glob of the test files on which no other depends
 # What compares a package with the sources and version of its own tree, or imports Node's private modules, is left out.
 singles=
@@ -44,22 +44,29 @@ go)
 lua)
     tests=spec failure='^not ok [0-9]+ - (.*)' end='^1\.\.[1-9]'
     run() { busted --lua=luajit --lpath='./?.lua' --output=TAP "$@"; }
-    run_one() { run --filter="^$(printf %s "$1" | sed 's/[[:punct:]]/%&/g')\$"; }
+    run_one() { run --filter="${1//[^[:alnum:]]/.}"; }
     ;;
 node)
     tests=test failure='^ *not ok [0-9]+ - (.*)' end='^# tests [1-9]' singles='test/*.test.js'
     # A listed test that fails leaves its bus open, which would keep the process alive.
-    last_test="test('the process ends', () => void globalThis.setTimeout(process.exit, 10000).unref());"
+    last_test="import { test as last } from 'node:test';
+        last('the process ends', () => void globalThis.setTimeout(process.exit, 3000).unref());"
     run() { # the timeout also applies to each file as a whole
         sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d; /(toValue(/d" \
-            test/local.test.js && echo "$last_test" >>test/local.test.js && remove_unchanged &&
+            test/local.test.js && remove_unchanged && echo "$last_test" | tee -a test/*.test.js >/dev/null &&
             echo '{"type": "module"}' >test/package.json &&
             npm install --no-save --no-package-lock --no-audit --no-fund --loglevel=error &&
             node --test --test-reporter=tap --test-timeout=120000 test/*.test.js
     }
     run_one() {
-        node --test --test-reporter=tap --test-timeout=120000 \
-            --test-name-pattern="^$(printf %s "$1" | sed 's/[][().*+?^$|{}\\]/\\&/g')\$" test/*.test.js
+        local file setting
+        file=$(grep -F -A4 -- " - $1" "$work/log" | grep -om1 'test/[^:]*\.test\.js')
+        cp "$file" test/step.js || return
+        for setting in $2; do # a bus with settings ignores the environment
+            sed -i "s/new Bus({/& '${setting%%=*}': '${setting#*=}',/" test/step.js
+        done
+        node --test --test-reporter=tap --test-timeout=120000 --test-name-pattern='^the process ends$' \
+            --test-name-pattern="^$(printf %s "$1" | sed 's/[][().*+?^$|{}\\]/\\&/g')\$" test/step.js
     }
     ;;
 python)
@@ -134,23 +141,30 @@ step_is_documented() { # STEP: in the changelog's entries since the release
     sed "/^## \[$release\]/q" CHANGELOG.md | tr -s ' \n' ' ' | grep -qF -- "$1"
 }
 
-passes_with() { # passes_with NAME KEY=VALUE
-    local key=${2%%=*}
-    key=${key^^}
-    (cd "$package" && export "EVBUS_${key//./_}=${2#*=}" && run_one "$1") >"$work/step.log" 2>&1 </dev/null &&
+passes_with() { # passes_with NAME SETTINGS
+    local setting key variables=()
+    for setting in $2; do
+        key=${setting%%=*} key=${key^^}
+        variables+=("EVBUS_${key//./_}=${setting#*=}")
+    done
+    (cd "$package" && export "${variables[@]}" && run_one "$1" "$2") >"$work/step.log" 2>&1 </dev/null &&
         grep -qE "$end" "$work/step.log" && return
     cat "$work/step.log"
     return 1
 }
 
 check_steps() {
-    local name step entry entries
+    local name step setting entry entries
     mapfile -t entries < <(listed)
     for entry in "${entries[@]}"; do
         IFS='|' read -r name step <<<"$entry"
-        check "$name: the changelog has the step \"$step\"" step_is_documented "$step"
-        if [[ $step =~ ^[a-z.]+=[^\ ]+$ ]]; then
+        if [[ $step =~ ^[a-z.]+= ]]; then
+            for setting in $step; do
+                check "$name: the changelog has $setting" step_is_documented "$setting"
+            done
             check "$name: passes with $step" passes_with "$name" "$step"
+        else
+            check "$name: the changelog has the step \"$step\"" step_is_documented "$step"
         fi
     done
 }

@@ -80,7 +80,8 @@ $(B)/$(TYPES_TEST): $(B)/types_%: tests/compat/released/types.sh | $(RB)/%/Makef
 	@ln -sf $(abspath $<) $@
 
 COMPAT_CHOICE = $(or $(ONLY),$(COMPAT_TESTS) $(BINDING_TESTS) $(TYPES_TEST))
-check-compat: | $(AFTER_DEPS)
+# abicheck needs the same two libraries, which a second make must not build at the same time.
+check-compat: | $(AFTER_DEPS) $(B)/libevbus.so $(RB)/$(NEWEST_RELEASE)/build/libevbus.so
 	+@$(MAKE_ALL) $(addprefix $(B)/,$(call programs_of,$(COMPAT_CHOICE)))
 	@$(BUILT_WITH) EVB_TEST_JOBS=$${EVB_TEST_JOBS-$(CPUS)} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600} \
 	tests/run.sh $(COMPAT_CHOICE)
