@@ -47,10 +47,11 @@ static bool drains(struct evb_pace *pace, int64_t level, int64_t total)
 
 /* ---- the outbox ---- */
 
-/* The first connection attempt is no outage: a program may publish right after opening. */
+/* An outage begins when a connection attempt fails. A program may publish right after opening, and a
+ * burst can make Redis close the subscribing connection. */
 static bool is_in_outage(const struct evb_partition *part)
 {
-    return !evb_partition_is_ready(part) && atomic_load(&part->has_tried);
+    return atomic_load(&part->is_unreachable);
 }
 
 bool evb_pace_may_overdraw(const struct evb_partition *part, size_t size)
@@ -252,7 +253,9 @@ static void name_outbox(struct evb_buf *text, const struct evbus *bus,
     const char *why = demand->outbox_size > (size_t)bus->account.max_bytes
                           ? "the event is larger than the outbox"
                       : is_in_outage(demand->part) ? "it is unreachable, and the outbox is full"
-                                                   : "the outbox is full";
+                      : evb_loop_lag_ms(&bus->loop) >= DRAIN_MS / 2
+                          ? "a handler blocks the bus's loop, and the outbox is full"
+                          : "the outbox is full";
     evb_buf_printf(text, "Redis (%s: outbox.events=%lld, outbox.bytes=%lld)", why,
                    (long long)bus->account.max_events, (long long)bus->account.max_bytes);
 }

@@ -35,16 +35,17 @@ struct evb_partition {
     struct evb_redis redis;
 
     /* loop only */
-    struct evb_seen seen;      /* received events, for deduplication */
-    uint64_t messages;         /* received */
-    struct evb_last_type type; /* the last validated type */
-    int64_t gap_from_us;       /* Unix time from which events may be missed; 0: none */
-    int64_t gap_from_mono_us;  /* the same by the monotonic clock */
-    int64_t unkept_to_us;      /* end of the last outage; INT64_MAX: not over yet */
-    int64_t unheard_ms;        /* monotonic: where recovery starts without a position */
-    atomic_bool has_tried;     /* any thread: its first connection attempt has ended */
-    bool was_ready;            /* has connected with a history at least once */
-    bool heard_unkept;         /* has received unstored events from other buses */
+    struct evb_seen seen;       /* received events, for deduplication */
+    uint64_t messages;          /* received */
+    struct evb_last_type type;  /* the last validated type */
+    int64_t gap_from_us;        /* Unix time from which events may be missed; 0: none */
+    int64_t gap_from_mono_us;   /* the same by the monotonic clock */
+    int64_t unkept_to_us;       /* end of the last outage; INT64_MAX: not over yet */
+    int64_t unheard_ms;         /* monotonic: where recovery starts without a position */
+    bool has_tried;             /* its first connection attempt has ended */
+    atomic_bool is_unreachable; /* any thread: its last connection attempt has failed */
+    bool was_ready;             /* has connected with a history at least once */
+    bool heard_unkept;          /* has received unstored events from other buses */
     char gap_reason[160];
     struct evb_receipts receipts;
     struct evb_node rollbacks; /* gaps that wait for resent events (rollback.c) */

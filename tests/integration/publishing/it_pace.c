@@ -153,6 +153,20 @@ START_TEST(burst_reaches_redis_and_handlers_whole)
 }
 END_TEST
 
+START_TEST(burst_outlasts_a_broken_connection)
+{
+    server = server_start(NULL);
+    bus = server_bus(server, "outbox.events", "10", NULL);
+    for (int i = 0; i < 5; i++) {
+        fill(100, 0);
+        ck_assert_int_ge(server_command(server, "CLIENT KILL TYPE normal"), 1);
+        fill(100, 0);
+    }
+    must(evbus_flush(bus, SOON) == 0);
+    ck_assert_int_eq(evbus_stat(bus, "acked"), 1000);
+}
+END_TEST
+
 static void *publish_one(void *unused)
 {
     atomic_store(&result, publish(SIZE, 0));
@@ -322,19 +336,23 @@ static void open_in_outage(const char *key, const char *value)
     bus = server_bus(server, "batch.events", "3", key, value, NULL);
     expect_connected(bus, SOON);
     server_kill(server);
-    expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
+    expect_stat(bus, "connect_errors", 2, SOON);
 }
 
 START_TEST(full_outbox_keeps_its_events_and_local_delivery_continues)
 {
-    int accepted = 0, rc;
+    int accepted = 0;
     open_in_outage("outbox.events", "10");
     bus_subscribe(bus, ">", "scope=local", count_events, &handled);
-    while ((rc = publish(0, kinds[_i])) > 0)
-        ck_assert_int_lt(++accepted, 100);
-    for (int i = 1; i < ROUNDS; i++, rc = publish(0, kinds[_i]))
-        expect_partial(rc, "missed by Redis (it is unreachable, and the outbox is full");
-    expect_count(&handled, accepted + ROUNDS, SOON);
+    for (int i = 0; i < ROUNDS; i++) {
+        int rc = publish(0, kinds[_i]);
+        accepted += rc > 0;
+        if (rc < 0)
+            expect_partial(rc, "missed by Redis (it is unreachable, and the outbox is full");
+    }
+    ck_assert_int_ge(accepted, 10);
+    ck_assert_int_le(accepted, kinds[_i] & EVBUS_BATCH ? 3 * 10 : 10);
+    expect_count(&handled, ROUNDS, SOON);
 
     server_run(server);
     must(evbus_flush(bus, SOON) == 0); /* the calls have reported the losses */
@@ -400,6 +418,20 @@ START_TEST(hung_redis_is_waited_for_once)
 }
 END_TEST
 
+START_TEST(error_names_a_blocked_loop)
+{
+    static atomic_int is_held;
+    server = server_start(NULL);
+    bus = server_bus(server, "outbox.events", "10", NULL);
+    expect_connected(bus, SOON);
+    bus_hold_loop(bus, &is_held);
+    must(publish(0, 0) > 0);
+    EXPECT_SOON(publish(0, 0) < 0);
+    expect_partial(evbus_last_code(), "missed by Redis (a handler blocks the bus's loop");
+    atomic_store(&is_held, 0);
+}
+END_TEST
+
 START_TEST(event_larger_than_the_outbox_fails_at_once)
 {
     server = server_start(NULL);
@@ -415,6 +447,7 @@ int main(int argc, char **argv)
     suite_use_fixture(NULL, tear_down);
     suite_add_loop(suite, NULL, local_burst_arrives_whole, 120, 5);
     suite_add_loop(suite, NULL, burst_reaches_redis_and_handlers_whole, 120, 4);
+    suite_add(suite, NULL, burst_outlasts_a_broken_connection, 120);
     suite_add(suite, NULL, closing_ends_the_wait, 120);
     suite_add_loop(suite, NULL, stalled_backlog_is_waited_for_once, 120, 2);
     suite_add(suite, NULL, calls_wait_again_once_the_backlog_drains, 120);
@@ -425,6 +458,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, call_that_cannot_wait_overdraws_only_default_limits_while_connected,
                    120, 3);
     suite_add(suite, NULL, hung_redis_is_waited_for_once, 120);
+    suite_add(suite, NULL, error_names_a_blocked_loop, 120);
     suite_add(suite, NULL, event_larger_than_the_outbox_fails_at_once, 120);
     return suite_run(suite, argc, argv);
 }
