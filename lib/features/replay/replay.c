@@ -602,7 +602,7 @@ static void on_link_down(struct evb_partition *part)
 {
     EVB_LIST_EACH(evb_replays_of(part->bus), node) {
         struct evb_replay *replay = evb_container(node, struct evb_replay, node);
-        if (replay->part != part)
+        if (replay->part != part || (evb_replay_is_over(replay) && !replay->progress.checkpoints))
             continue;
         if (atomic_load(&replay->sub->extra->replaying) & evb_partition_bit(part) &&
             replay->progress.cursor.known)

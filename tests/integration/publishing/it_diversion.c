@@ -15,7 +15,7 @@ enum { SPAN = 1000000 }; /* an event's number is its series times this, plus its
 static struct server *server;
 static evbus *bus;
 static evbus_queue *queue;
-static evbus_sub *pulled;
+static evbus_sub *pulled, *stalled;
 static atomic_int handled, neighbour, is_held, last_origin;
 static int published[THREADS], next[THREADS];
 
@@ -87,9 +87,10 @@ static void open_stalled(int setup)
     atomic_store(&is_held, 1);
     if (setups[setup].limits) {
         queue = evbus_queue_open(bus, setups[setup].limits);
-        pulled = must_confirm(evbus_queue_subscribe(queue, "t.x", setups[setup].options, 0));
+        stalled = pulled =
+            must_confirm(evbus_queue_subscribe(queue, "t.x", setups[setup].options, 0));
     } else {
-        must_subscribe(bus, "t.x", setups[setup].options, check_order, NULL);
+        stalled = must_subscribe(bus, "t.x", setups[setup].options, check_order, NULL);
     }
     must(evbus_publish(bus, "other", NULL) > 0 &&
          evbus_flush(bus, SOON) == 0); /* it has a history */
@@ -128,7 +129,10 @@ START_TEST(only_the_stalled_subscription_is_diverted)
     ck_assert_int_ne(last_origin, EVBUS_ORIGIN_LOCAL);
 
     expect_local_delivery_again();
+    EXPECT_SOON(!evbus_sub_stat(stalled, "slow"));
+    log_watch(bus);
     must(evbus_close(bus, SOON) == 0);
+    ck_assert_int_eq(log_count("was behind the history"), 0);
     ck_assert_int_eq(atomic_load(&neighbour), published[0]);
     ck_assert_int_eq(atomic_load(&handled), published[0]);
 }
