@@ -175,8 +175,10 @@ static long *mark_of(struct keeper *keeper, const char *name)
 static void append(struct keeper *keeper, FILE *out, char **word, int count)
 {
     long *done = mark_of(keeper, word[2]), first = atol(word[6]);
-    int events = (count - 11) / 2;
-    ck_assert(!isdigit((unsigned char)word[count - 1][0])); /* no message has tags */
+    bool has_tags = isdigit((unsigned char)word[count - 1][0]);
+    int events = has_tags ? atoi(word[count - 1]) : (count - 11) / 2;
+    for (int i = 11 + 2 * events; i < count - 1; i++) /* of a resent event; it has no groups */
+        ck_assert_ptr_nonnull(strstr(word[i], " exempt"));
     if (atol(word[5]) > *done) {
         fputs("-ORDER an event before these is missing\r\n", out);
         return;

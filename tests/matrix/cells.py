@@ -24,8 +24,6 @@ PRODUCTION = production_settings()
 # Its settings, one decision at a time.
 CHECKLIST = {name: {key: PRODUCTION[key] for key in keys.split()} for name, keys in {
     "outbox-file": "outbox.file",
-    "reject": "outbox.full",
-    "publish-wait": "publish.wait",
     "small-history": "history.max.bytes",
     "acl": "redis.username redis.password",
     "key-prefix": "key.prefix",
@@ -37,7 +35,10 @@ SETTINGS: dict[str, dict[str, str]] = {
     "retries": {},  # This and the next are options of the subscriptions; see OPTIONS in programs.py.
     "from-all": {},
     **CHECKLIST,
-    "file-reject": CHECKLIST["outbox-file"] | CHECKLIST["reject"],  # evbus_outbox(7)
+    # What evbus_backpressure(7) offers instead of the default.
+    "reject": {"outbox.full": "reject"},
+    "publish-wait": {"publish.wait": "60s"},
+    "file-reject": CHECKLIST["outbox-file"] | {"outbox.full": "reject"},
     # What only log messages recommend.
     "large-outbox": {"outbox.events": "1000000", "outbox.bytes": "128MiB"},
     "large-queue": {"queue.size": "200000", "queue.bytes": "128MiB"},

@@ -302,7 +302,7 @@ START_TEST(resent_from_the_window_they_count_once)
     ck_assert(evb_answer_ok(&outbox, 1));
     evb_outbox_link_lost(&outbox);
     ck_assert_int_eq(evb_outbox_check(&outbox, 0, true), MANY);
-    ck_assert_int_eq(atomic_load(&account.owed.events), MANY);
+    ck_assert_int_eq(atomic_load(&account.resent.events), MANY);
     for (int i = 0; i < MANY; i++) {
         ck_assert_uint_eq(evb_outbox_next(&outbox, items, 1), 1);
         expect_alone(items[0], i, (uint64_t)i + 1);
