@@ -257,7 +257,7 @@ int evbus_set_log(evbus *bus, int level, evbus_log_fn fn, void *user);
 int evbus_set_trace(evbus *bus, evbus_trace_fn fn, void *user);
 
 /* ---- publish: returns EVBUS_SENT_* bits ----
- * Waits only for inline handlers, for room with publish.wait, and for the disk with
+ * Waits only while a full outbox or backlog drains, for inline handlers, and for the disk with
  * outbox.sync=always. */
 int evbus_publish(evbus *bus, const char *type, const char *json);  /* json NULL: no data */
 int evbus_publish_event(evbus *bus, evbus_event *event, int flags); /* once for each event */
