@@ -2,6 +2,7 @@
 #include "fixtures/unit.h"
 #include "base/ahead.h"
 #include "base/timer.h"
+#include "bus/bus.h"
 #include "harness/until.h"
 #include <event2/event.h>
 #include <evbus.h>
@@ -13,7 +14,8 @@
 
 static struct evb_loop loop;
 static struct evb_workers workers;
-static struct evb_ahead ahead;
+static struct evbus
+    owner; /* only for `ahead`: the code that runs at exit reads the bus around it */
 static struct evb_timer timers[3];
 static char fired[16];
 
@@ -37,7 +39,7 @@ static void setup(void)
 {
     ck_assert_int_eq(evb_loop_init(&loop, event_base_new()), 0);
     evb_workers_init(&workers);
-    ck_assert_int_eq(evb_ahead_join(&ahead, &loop, &workers), 0);
+    ck_assert_int_eq(evb_ahead_join(&owner.ahead, &loop, &workers), 0);
     ck_assert_int_eq(evb_timer_init(&timers[0], &loop, fire, "a"), 0);
     ck_assert_int_eq(evb_timer_init(&timers[1], &loop, fire, "b"), 0);
     ck_assert_int_eq(evb_timer_init(&timers[2], &loop, again, "c"), 0);
@@ -100,7 +102,7 @@ START_TEST(a_child_has_none)
     int status;
     pid_t pid = fork();
     if (pid == 0) {
-        evb_ahead_leave(&ahead);
+        evb_ahead_leave(&owner.ahead);
         _exit(evbus_clock_advance(1000, NULL, NULL) == INT_MAX ? 0 : 1);
     }
     ck_assert_int_eq(waitpid(pid, &status, 0), pid);
@@ -192,7 +194,7 @@ END_TEST
 
 START_TEST(pause_is_not_blamed_on_a_consumer)
 {
-    ahead.inspect = inspect_consumer;
+    owner.ahead.inspect = inspect_consumer;
     pthread_t consumer = thread_start(handle, NULL);
     ck_assert_int_ge(evb_ahead_advance_all(0, pause_soon, NULL), 0);
     ck_assert(atomic_load(&handled));
