@@ -14,8 +14,7 @@
 
 static struct evb_loop loop;
 static struct evb_workers workers;
-static struct evbus
-    owner; /* only for `ahead`: the code that runs at exit reads the bus around it */
+static struct evbus owner; /* of `ahead`; the code that runs at exit reads it */
 static struct evb_timer timers[3];
 static char fired[16];
 
