@@ -131,7 +131,7 @@ def order(run: Run) -> Iterator[Finding]:
         for call in calls_of(team):
             if call.event in seen or call.event.kind != "event" or call.holds:  # Only the last retry in place counts.
                 continue
-            if call.event.outcome == EVICTED and call.sub.kind != "plain":
+            if (call.event.outcome == EVICTED or call.event.missed_redis) and call.sub.kind != "plain":
                 continue  # It is not in the history, so it does not wait for those that are.
             seen.add(call.event)
             stream = stream_of(call.sub, call.event)
