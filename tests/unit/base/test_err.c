@@ -14,7 +14,8 @@ START_TEST(every_code_has_a_sentence)
         const char *word = evb_error_word(code);
         ck_assert_uint_eq(strspn(word, "abcdefghijklmnopqrstuvwxyz_"), strlen(word));
         for (int other = EVBUS_EPARTIAL; other < code; other++)
-            ck_assert(strcmp(text, evbus_strerror(other)) && strcmp(word, evb_error_word(other)));
+            ck_assert(strcmp(text, evbus_strerror(other)) != 0 &&
+                      strcmp(word, evb_error_word(other)) != 0);
     }
 }
 END_TEST
