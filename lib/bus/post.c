@@ -294,9 +294,8 @@ static bool coalesce(struct evbus *bus, const evbus_event *event, bool local,
     return true;
 }
 
-/* A scheduled event's own envelope has the default format, which is all that version 0.1.0 can
- * take from Redis or from the outbox file. The publisher's format goes with it
- * (schedule_store.lua). */
+/* A scheduled event is stored with an envelope in the default format. The publisher's format goes
+ * with it (schedule_store.lua). */
 bool evb_publish_schedule(const struct evbus *bus, struct evb_item *item, evbus_event *event,
                           int64_t due_ms)
 {
