@@ -47,8 +47,8 @@ static bool drains(struct evb_pace *pace, int64_t level, int64_t total)
 
 /* ---- the outbox ---- */
 
-/* An outage begins when a connection attempt fails. A program may publish right after opening, and a
- * burst can make Redis close the subscribing connection. */
+/* An outage begins when a connection attempt fails. A program may publish right after opening, and
+ * a burst can make Redis close the subscribing connection. */
 static bool is_in_outage(const struct evb_partition *part)
 {
     return atomic_load(&part->is_unreachable);

@@ -81,7 +81,7 @@ $(B)/$(TYPES_TEST): $(B)/types_%: tests/compat/released/types.sh | $(RB)/%/Makef
 
 COMPAT_CHOICE = $(or $(ONLY),$(COMPAT_TESTS) $(BINDING_TESTS) $(TYPES_TEST))
 # abicheck needs the same two libraries, which a second make must not build at the same time.
-check-compat: | $(AFTER_DEPS) $(B)/libevbus.so $(RB)/$(NEWEST_RELEASE)/build/libevbus.so
+check-compat: | $(AFTER_DEPS) $(filter abicheck,$(MAKECMDGOALS))
 	+@$(MAKE_ALL) $(addprefix $(B)/,$(call programs_of,$(COMPAT_CHOICE)))
 	@$(BUILT_WITH) EVB_TEST_JOBS=$${EVB_TEST_JOBS-$(CPUS)} EVB_TEST_TIMEOUT=$${EVB_TEST_TIMEOUT-600} \
 	tests/run.sh $(COMPAT_CHOICE)
