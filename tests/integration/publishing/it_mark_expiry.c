@@ -55,6 +55,23 @@ START_TEST(closing_shortens_the_lifetime_of_the_mark)
 }
 END_TEST
 
+/* Without closing (0), or while closing (1). */
+START_TEST(freeing_shortens_the_lifetime_of_the_mark)
+{
+    if (server_skip_in_cluster("KEYS reaches one node"))
+        return;
+    struct server *server = server_start(NULL);
+    evbus *bus = server_bus(server, NULL);
+    publish_types(bus);
+
+    if (_i)
+        evbus_close(bus, 0);
+    bus_end(bus);
+    expect_minutes(server);
+    server_free(server);
+}
+END_TEST
+
 START_TEST(closing_shortens_the_marks_of_all_partitions)
 {
     if (server_is_redis_6()) {
@@ -102,6 +119,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("mark_expiry");
     suite_add_loop(suite, "closed", closing_shortens_the_lifetime_of_the_mark, 60, 2);
+    suite_add_loop(suite, "freed", freeing_shortens_the_lifetime_of_the_mark, 60, 2);
     suite_add(suite, "cluster", closing_shortens_the_marks_of_all_partitions, 120);
     suite_add(suite, "outbox_file", mark_of_an_outbox_file_keeps_its_lifetime, 60);
     return suite_run(suite, argc, argv);
