@@ -23,7 +23,8 @@ struct evb_piece {
     _Alignas(int64_t) char bytes[];
 };
 
-#define LONGEST_DELAY_MS INT64_C(315360000000) /* ten years */
+#define LONGEST_DELAY_MS INT64_C(315360000000)    /* ten years */
+#define EARLIEST_DUE_US  INT64_C(100000000000000) /* 1973: any present time in ms is below it */
 
 /* What every event begins as. Copied, for compilers make a copy of this size some moves, and of a
  * memset() or a larger copy a slow string instruction. */
@@ -941,6 +942,9 @@ int evbus_event_set_delay(evbus_event *event, int64_t ms)
 
 int evbus_event_set_due_us(evbus_event *event, int64_t unix_us)
 {
+    if (unix_us > 0 && unix_us < EARLIEST_DUE_US)
+        return evb_fail(EVBUS_EINVAL, "the due time is before 1974, so it is a delay or has the "
+                                      "wrong unit, such as Unix seconds: convert it");
     int error = evbus_event_set_time_us(event, unix_us);
     if (error)
         return error;

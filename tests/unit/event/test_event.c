@@ -423,6 +423,21 @@ START_TEST(given_stays)
 }
 END_TEST
 
+START_TEST(due_time_in_another_unit_is_refused)
+{
+    const int64_t seconds = 1800000000;
+    evbus_event *event = evbus_event_new("order.remind");
+    ck_assert_int_eq(evbus_event_set_due_us(event, 0), 0);
+    ck_assert_int_eq(evbus_event_set_due_us(event, seconds * 1000000), 0);
+
+    ck_assert_int_eq(evbus_event_set_due_us(event, seconds), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_event_set_due_us(event, seconds * 1000), EVBUS_EINVAL);
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "wrong unit"));
+    ck_assert_int_eq(evbus_event_time_us(event), seconds * 1000000);
+    evbus_event_unref(event);
+}
+END_TEST
+
 START_TEST(frozen_refuses)
 {
     evbus_event *event = make("1");
@@ -835,6 +850,7 @@ int main(void)
     tests = unit_case(suite, "event_set");
     tcase_add_checked_fixture(tests, big_setup, NULL);
     tcase_add_test(tests, given_stays);
+    tcase_add_test(tests, due_time_in_another_unit_is_refused);
     tcase_add_test(tests, frozen_refuses);
     tcase_add_test(tests, types_checked);
     tcase_add_test(tests, texts_checked);
