@@ -25,7 +25,7 @@ static const struct cli_flag flags[] = {
     {FLAG_TYPE, "type", "PATTERN", "select by event type, such as 'order.>'", NULL},
     {FLAG_GROUP, "group", "NAME", "select by consumer group", NULL},
     {FLAG_SINCE, "since", "WHEN", "select dead letters from WHEN on", NULL},
-    {FLAG_LIMIT, "limit", "N", "select the newest N (default for list: 50)", NULL},
+    {FLAG_LIMIT, "limit", "N", "select the newest N (for list: 50, or all with --since)", NULL},
     {FLAG_ALL, "all", NULL, "retry or drop all selected dead letters", NULL},
     {'W', "timeout", "TIME", "time to wait for Redis and for each reply (default 5s)", NULL},
     {0, NULL, NULL, NULL, NULL},
@@ -117,7 +117,7 @@ static void print_table(const evbus_list *list)
 
 static int list_letters(struct cli *cli, struct dead *dead)
 {
-    evbus_list *list = find(dead, NULL, "50");
+    evbus_list *list = find(dead, NULL, NULL);
     if (!list)
         return cli_fail();
     int count = evbus_list_count(list);
@@ -128,7 +128,7 @@ static int list_letters(struct cli *cli, struct dead *dead)
     search_report_omitted(evbus_list_omitted(list));
     if (!count && !evbus_list_omitted(list))
         cli_note(cli, "no dead letters");
-    else if (count == 50 && !dead->limit)
+    else if (count == 50 && !dead->limit && !dead->since)
         cli_note(cli, "showing the newest 50: raise --limit for more");
     else if (count && !cli->json)
         cli_note(

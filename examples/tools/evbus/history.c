@@ -31,7 +31,7 @@ struct history {
 
 static const struct cli_flag flags[] = {
     {FLAG_TYPE, "type", "PATTERN", "select types, such as task.created or 'task.*'", NULL},
-    {FLAG_LIMIT, "limit", "N", "print the newest N events (default 50)", NULL},
+    {FLAG_LIMIT, "limit", "N", "print the newest N events (default 50; all with --since)", NULL},
     {FLAG_SINCE, "since", "WHEN", "select events from WHEN on", NULL},
     {FLAG_UNTIL, "until", "WHEN", "select events up to WHEN", NULL},
     {FLAG_ORDER, "order", "ORDER", "time (default), or position to page with --until", NULL},
@@ -105,10 +105,12 @@ static int print_list(const struct cli *cli, const struct history *history, cons
         else
             print_line(stdout, evbus_list_at(list, i), cli->colour);
     }
-    if (history->waiting && count == (history->limit ? cli_number(history->limit) : LIMIT))
+    bool has_default_limit = count == LIMIT && !history->limit && !history->since;
+    if (history->waiting &&
+        (history->limit ? count == cli_number(history->limit) : has_default_limit))
         cli_note(cli, "showing the %d due last: raise --limit, or use --until for earlier ones",
                  count);
-    else if (count == LIMIT && !history->limit)
+    else if (has_default_limit)
         cli_note(cli, "showing the newest %d: raise --limit for more", count);
     return count || evbus_list_omitted(list) ? CLI_OK : nothing(cli, history);
 }

@@ -415,7 +415,7 @@ static void end(struct evb_history *history, int error)
         list = evb_found_list(&history->found, history->query.limit,
                               history->asks_both || history->query.dead);
     if (error == 0 && !list)
-        error = EVBUS_ENOMEM;
+        error = evbus_last_code();
     evb_op_finish(&history->op, error, list);
     if (!history->busy)
         evb_op_free(&history->op);

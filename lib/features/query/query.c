@@ -6,6 +6,7 @@
 #include "base/plural.h"
 #include "bus/bus.h"
 #include "config/option.h"
+#include "event/digest.h"
 #include "event/match.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -97,10 +98,8 @@ static int check_place(struct evb_query *query)
 int evb_query_read(struct evb_query *query, const struct evbus *bus, const char *text)
 {
     char *since = NULL, *until = NULL, *after = NULL;
-    *query = (struct evb_query){.limit = LIMIT,
-                                .since.kind = EVB_MOMENT_ALL,
-                                .until.kind = EVB_MOMENT_NOW,
-                                .after.kind = EVB_MOMENT_NOW};
+    *query = (struct evb_query){
+        .since.kind = EVB_MOMENT_ALL, .until.kind = EVB_MOMENT_NOW, .after.kind = EVB_MOMENT_NOW};
     const struct evb_option table[] = {
         {"type", EVB_VALUE_TEXT, NULL, 1, 4096, &query->pattern},
         {"limit", EVB_VALUE_INT, NULL, 1, LIMIT_MAX, &query->limit},
@@ -127,6 +126,8 @@ int evb_query_read(struct evb_query *query, const struct evbus *bus, const char 
         rc = after_read(query, after);
     if (rc == 0)
         rc = check_place(query);
+    if (!query->limit) /* one more than the maximum shows that the result is incomplete */
+        query->limit = since && !after ? LIMIT_MAX + 1 : LIMIT;
     evb_free(since);
     evb_free(until);
     evb_free(after);
@@ -374,11 +375,11 @@ void evb_found_fini(struct evb_found *found)
  * memory to tell. A copy that was is of use where it alone has the position. */
 static bool is_first(struct evb_map *seen, evbus_event *event, bool *failed)
 {
-    char key[KEY_MAX + 1];
+    char key[KEY_MAX + 1], digest[EVB_DIGEST_TEXT];
     if (event->has_digest && evb_position_is_none(event->position))
         return true; /* only the bus has it, so an equal one is a record's earlier state */
     int length = snprintf(key, sizeof key, "%s%s:%s", event->node.ptr ? event->node.ptr : "",
-                          evb_event_digest(event), evbus_event_id(event));
+                          evb_digest_of(event, digest), evbus_event_id(event));
     evbus_event *other = evb_map_get(seen, key, (size_t)length);
     if (!other && evb_map_put(seen, key, (size_t)length, event) != 0)
         *failed = true;
@@ -402,7 +403,8 @@ static void move(struct evb_found *found, evbus_list *list, int64_t limit, struc
 
 evbus_list *evb_found_list(struct evb_found *found, int64_t limit, bool merge)
 {
-    if (found->is_slice) {
+    bool is_slice = found->is_slice;
+    if (is_slice) {
         cut_slice(found, (size_t)limit);
         limit = (int64_t)found->count;
     }
@@ -420,10 +422,17 @@ evbus_list *evb_found_list(struct evb_found *found, int64_t limit, bool merge)
     }
     evb_map_fini(&seen, NULL);
     evb_found_fini(found);
-    if (!failed)
+    if (!failed && (is_slice || list->count <= LIMIT_MAX))
         return list;
+
     evbus_list_free(list);
-    evb_fail_memory();
+    if (failed)
+        evb_fail_memory();
+    else
+        evb_fail(EVBUS_ETOOBIG,
+                 "more than %d events match the query: narrow it with since, until "
+                 "or type, or give a limit to get the newest ones",
+                 LIMIT_MAX);
     return NULL;
 }
 

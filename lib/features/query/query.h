@@ -76,7 +76,8 @@ void evb_found_next(struct evb_found *found); /* what is added from now on is an
 /* Has this source brought `limit` events that are newer than that? */
 bool evb_found_has(struct evb_found *found, int64_t limit, int64_t time_us);
 /* The newest `limit` of them, newest first; `merge`: several sources may have brought the same
- * event, which is to stand there once. Nothing is in `found` any more. NULL: no memory. */
+ * event, which is to stand there once. Nothing is in `found` any more. NULL: EVBUS_ENOMEM, or
+ * EVBUS_ETOOBIG if a query for all events has found more than a list may have. */
 evbus_list *evb_found_list(struct evb_found *found, int64_t limit, bool merge);
 void evb_found_fini(struct evb_found *found);
 

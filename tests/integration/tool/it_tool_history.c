@@ -530,6 +530,12 @@ START_TEST(more_than_the_newest)
     struct program *program = run(0, NULL, "history", NULL);
     contains(program->err, "showing the newest 50: raise --limit for more");
     program_free(program);
+    program = run(0, NULL, "history", "--since", "1h", NULL);
+    int lines = 0;
+    for (const char *c = program->out; *c; c++)
+        lines += *c == '\n';
+    ck_assert_int_eq(lines, 60);
+    program_free(program);
     program = run(0, NULL, "history", "--limit", "50", NULL);
     ck_assert_str_eq(program->err, "");
     program_free(program);

@@ -67,6 +67,23 @@ START_TEST(newest_first)
 }
 END_TEST
 
+START_TEST(since_lifts_the_default_limit)
+{
+    static const struct {
+        const char *query;
+        int count;
+    } rows[] = {{"since=1h", 70}, {"since=1h limit=60", 60}, {"type=a", 50}};
+    open_keeping("100");
+    for (int i = 0; i < 70; i++)
+        publish("a");
+    for (size_t i = 0; i < EVB_COUNT(rows); i++) {
+        evbus_list *list = evbus_history(bus, rows[i].query, 0);
+        ck_assert_int_eq(evbus_list_count(list), rows[i].count);
+        evbus_list_free(list);
+    }
+}
+END_TEST
+
 static void put(const char *type, const char *correlation, int64_t us, int flags)
 {
     evbus_event *event = evbus_event_new(type);
@@ -850,6 +867,7 @@ int main(void)
     tcase_set_timeout(tests, 120);
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_test(tests, newest_first);
+    tcase_add_test(tests, since_lifts_the_default_limit);
     tcase_add_test(tests, by_time_and_correlation);
     tcase_add_test(tests, from_handlers);
     tcase_add_test(tests, from_redis);

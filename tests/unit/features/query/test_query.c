@@ -372,6 +372,24 @@ START_TEST(list_doors)
 }
 END_TEST
 
+START_TEST(since_finds_all_events_or_fails)
+{
+    const int count = 100000 + _i;
+    struct evb_found all = {0};
+    evbus_event *event = evbus_event_new("a.b");
+    int rc = 0;
+    read_query("since=1h");
+    for (int i = 0; i < count && rc == 0; i++)
+        rc = evb_found_add(&all, evbus_event_ref(event), query.limit);
+    ck_assert_int_eq(rc, 0);
+
+    evbus_list *list = evb_found_list(&all, query.limit, false);
+    ck_assert_int_eq(list ? evbus_list_count(list) : evbus_last_code(), _i ? EVBUS_ETOOBIG : count);
+    evbus_list_free(list);
+    evbus_event_unref(event);
+}
+END_TEST
+
 static void read_and_merge(bool fails)
 {
     struct evb_found some = {0};
@@ -407,6 +425,7 @@ int main(void)
     tcase_add_checked_fixture(tests, setup, NULL);
     tcase_add_test(tests, defaults);
     tcase_add_test(tests, all_options);
+    tcase_add_loop_test(tests, since_finds_all_events_or_fails, 0, 2);
     tcase_add_test(tests, dead_letters);
     tcase_add_loop_test(tests, refuses, 0, (int)EVB_COUNT(bad));
     tcase_add_loop_test(tests, wants, 0, (int)EVB_COUNT(filters));
