@@ -18,14 +18,14 @@
 #include "event/bundle.h"
 #include "event/codec.h"
 #include "event/correlation_tag.h"
+#include "event/digest.h"
 #include "local/diversion.h"
 #include <stdio.h>
 #include <string.h>
 
 enum {
     PRUNE_EVERY = 0x10000, /* messages, a power of two */
-    REPEATS_TOLD = 1000,
-    REUSED_ID_WARNING_MS = 60000
+    REPEATS_TOLD = 1000
 };
 
 /* ---- echo? ---- */
@@ -160,31 +160,19 @@ static enum evb_seen_kind kind_of(const struct evb_partition *part, const evbus_
     return event->time_us <= part->unkept_to_us ? EVB_SEEN_UNKEPT : EVB_SEEN_OTHER;
 }
 
-static void warn_of_reused_id(struct evbus *bus, const evbus_event *event)
-{
-    if (evb_log_due(&bus->reused_id_ms, REUSED_ID_WARNING_MS))
-        evb_log(&bus->log, EVB_LOG_GAP,
-                "another program's message of type %s was dropped as a duplicate, because it "
-                "repeats an %s with other data: give each message its own id, or set "
-                "dedup.window=0",
-                event->type.ptr, event->cloud ? "id" : "eventId");
-}
-
-/* An id is unique only within its type, or within a CloudEvent's source (CloudEvents 1.0, "id"). */
+/* An id is unique only within its type, or within a CloudEvent's source (CloudEvents 1.0, "id").
+ * Programs also reuse ids, so only a message with the same content is a duplicate. */
 static bool is_new_id(struct evb_partition *part, const evbus_event *event, int64_t now_ms)
 {
-    char name[EVB_SEEN_NAME];
+    uint64_t content = evb_digest_content(event);
+    char name[EVB_SEEN_NAME + sizeof content];
     const char *scope = !event->cloud       ? event->type.ptr
                         : event->source.ptr ? event->source.ptr
                                             : evbus_event_attr(event, "source");
     size_t length = evb_seen_name(event->id.ptr, scope, name);
-    uint64_t content = event->data.ptr ? evb_hash(event->data.ptr, event->data.length) : 0;
 
-    if (evb_seen_id_differs(&part->seen, name, length, content, now_ms)) {
-        warn_of_reused_id(part->bus, event);
-        return false;
-    }
-    return evb_seen_id(&part->seen, name, length, content, now_ms);
+    memcpy(name + length, &content, sizeof content);
+    return evb_seen_id(&part->seen, name, length + sizeof content, 0, now_ms);
 }
 
 /* A bare id may name a record that returns to an earlier state, so only its last message counts.

@@ -9,8 +9,8 @@
 #include "base/list.h"
 #include "event/codec_own.h"
 #include "event/codec_scan.h"
+#include "event/digest.h"
 #include "event/match.h"
-#include <stdio.h>
 #include <string.h>
 
 /* Which kinds a slot takes; null stands for absent everywhere but in data. */
@@ -56,9 +56,10 @@ static bool is_envelope(const struct evb_scan *scan)
     const struct evb_scan_value *slots = scan->slots;
     if (scan->many && !scan->ours)
         return false;
+    bool names_event = (slots[EVB_SLOT_TYPE].kind | slots[EVB_SLOT_EVENT_ID].kind) & ~EVB_KIND_NULL;
     return (scan->reply && slots[EVB_SLOT_IN_REPLY_TO].kind) || slots[EVB_SLOT_DATA].kind ||
            slots[EVB_SLOT_BYTES].kind || slots[EVB_SLOT_PAYLOAD].kind ||
-           slots[EVB_SLOT_METADATA].kind || slots[EVB_SLOT_SPEC].kind ||
+           (slots[EVB_SLOT_METADATA].kind && names_event) || slots[EVB_SLOT_SPEC].kind ||
            (slots[EVB_SLOT_EVENT_ID].kind && slots[EVB_SLOT_TYPE].kind &&
             slots[EVB_SLOT_VERSION].kind);
 }
@@ -429,13 +430,26 @@ static void take_deadline(struct evb_scan_value *value, int64_t *deadline_ms)
     *deadline_ms = unix_us < LONG_PAST_US ? 1 : unix_us / 1000;
 }
 
+/* An inbox is any key.prefix, "inbox:" and a name. */
+static bool names_inbox(const struct evb_scan_value *value)
+{
+    static const char word[] = "inbox:";
+    for (size_t at = 0; at + sizeof word <= value->length; at++)
+        if (!memcmp(value->ptr + at, word, sizeof word - 1))
+            return true;
+    return false;
+}
+
+/* Other programs also use these keys for their own purposes, as in a message about an e-mail. */
 static int take_exchange(struct evb_scan *scan)
 {
     struct evb_exchange found = {.deadline_ms = INT64_MAX};
+    struct evb_scan_value *reply_to = &scan->slots[EVB_SLOT_REPLY_TO];
+    bool may_be_reply = scan->ours || scan->reply || !scan->typed;
     int error = 0;
-    if (take_address(&scan->slots[EVB_SLOT_REPLY_TO], &found.reply_to))
+    if ((scan->ours || names_inbox(reply_to)) && take_address(reply_to, &found.reply_to))
         take_deadline(&scan->slots[EVB_SLOT_DEADLINE], &found.deadline_ms);
-    if (take_address(&scan->slots[EVB_SLOT_IN_REPLY_TO], &found.in_reply_to))
+    if (may_be_reply && take_address(&scan->slots[EVB_SLOT_IN_REPLY_TO], &found.in_reply_to))
         take_refusal(&scan->slots[EVB_SLOT_ERROR], &found.error);
     for (int slot = EVB_SLOT_REPLY_TO; slot <= EVB_SLOT_ERROR && !error; slot++)
         error = take_other(scan, (enum evb_scan_slot)slot);
@@ -565,15 +579,6 @@ static int read_plain(struct evb_scan *scan, char *text, size_t length)
     return 0;
 }
 
-/* FNV-1a. Claims store the digest in Redis, so it must be the same in all versions. */
-static void write_digest(const char *text, size_t length, char out[EVB_DIGEST_TEXT])
-{
-    uint64_t hash = UINT64_C(0xcbf29ce484222325);
-    for (size_t i = 0; i < length; i++)
-        hash = (hash ^ (unsigned char)text[i]) * UINT64_C(0x100000001b3);
-    snprintf(out, EVB_DIGEST_TEXT, "%016llx", (unsigned long long)hash);
-}
-
 /* A time where none came, and no more changes. */
 static void finish(evbus_event *event)
 {
@@ -624,7 +629,7 @@ int evb_codec_read(const char *text, size_t length, const char *type, size_t typ
         return error;
     }
     if (event->has_digest)
-        write_digest(text, length, event->digest);
+        evb_digest_message(text, length, event->digest);
     finish(event);
     *out = event;
     *why = NULL;

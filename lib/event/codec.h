@@ -4,11 +4,12 @@
  * replyTo inReplyTo error deadline attrs evbuscause data|dataBase64. Written on the publisher's
  * thread, read on the loop. Other programs may want other forms of it: struct evb_form.
  *
- * What a reader takes for an envelope: an object with data, payload, metadata (the first of these
- * that is there is the data) or dataBase64; or with specversion; or with eventId, type and version.
- * So an event without data has no data key on the wire, and comes back without data. Any other
- * object is itself the data, and nothing is read out of it; so is one of another program that has
- * more than EVB_ATTR_MAX keys which no envelope has.
+ * What a reader takes for an envelope: an object with data, payload or dataBase64; or with metadata
+ * beside a type or an eventId; or with specversion; or with eventId, type and version. The first of
+ * data, payload and metadata that is there is the data. So an event without data has no data key on
+ * the wire, and comes back without data. Any other object is itself the data, and nothing is read
+ * out of it; so is one of another program that has more than EVB_ATTR_MAX keys which no envelope
+ * has.
  */
 #ifndef EVB_CODEC_H
 #define EVB_CODEC_H
@@ -46,7 +47,8 @@ enum {
  * extension attributes, unless they are objects or arrays.
  *
  * replyTo makes a request, inReplyTo a reply; deadline counts beside the one, error beside the
- * other. Elsewhere, or where they cannot be what they say, they are as unknown keys.
+ * other. Elsewhere, or where they cannot be what they say, they are as unknown keys. So are
+ * another program's replyTo that names no inbox, and its inReplyTo on an event's channel.
  */
 int evb_codec_read(const char *text, size_t length, const char *type, size_t type_length,
                    size_t max_data, unsigned flags, evbus_event **out, const char **why);

@@ -316,13 +316,6 @@ bool evb_seen_id(struct evb_seen *seen, const char *id, size_t length, uint64_t 
     return true;
 }
 
-bool evb_seen_id_differs(const struct evb_seen *seen, const char *id, size_t length,
-                         uint64_t content, int64_t now_ms)
-{
-    const struct evb_seen_id *noted = seen->window ? evb_map_get(&seen->ids, id, length) : NULL;
-    return noted && noted->content != content && now_ms - noted->noted_ms <= seen->age_ms;
-}
-
 void evb_seen_forget_id(struct evb_seen *seen, const char *id, size_t length)
 {
     struct evb_seen_id *place = seen->window ? evb_map_get(&seen->ids, id, length) : NULL;

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "bus/recover.h"
+#include "event/digest.h"
 #include "event/seen.h"
 #include "local/call.h"
 #include "local/follow_up.h"
@@ -123,9 +124,10 @@ static struct evb_claim *claim_new(struct evb_claim_sub *claims, evbus_event *ev
 {
     struct evbus *bus = claims->sub->keeper;
     struct evb_claim *claim = evb_calloc(1, sizeof *claim);
+    char digest[EVB_DIGEST_TEXT];
     if (!claim ||
         !(claim->key = evb_key_lease_name(&claim->lease, claims->prefix, evbus_event_id(event),
-                                          event->type.ptr, evb_event_digest(event)))) {
+                                          event->type.ptr, evb_digest_of(event, digest)))) {
         evb_free(claim);
         return NULL;
     }

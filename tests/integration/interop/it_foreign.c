@@ -165,9 +165,9 @@ START_TEST(form_of_standard_events)
     ck_assert_str_eq(json_string_value(json_object_get(json, "eventId")), "evt_abc123");
     json_decref(json);
     evbus_string_free(text);
-    /* the same id once more is the same event: a resend */
-    server_publish(server, "aiponge:events:analytics.events.batch",
-                   "{\"eventId\":\"evt_abc123\",\"data\":1}", 33);
+    static const char resent[] =
+        "{\"eventId\":\"evt_abc123\",\"data\":{\"events\":[{\"n\":1},{\"n\":2}]}}";
+    server_publish(server, "aiponge:events:analytics.events.batch", resent, sizeof resent - 1);
     event = send_text("aiponge:events:config.cache.invalidate", "{\"data\":{}}");
     ck_assert_int_eq(atomic_load(&last.count), 2);
     ck_assert_int_eq(evbus_stat(bus, "duplicates"), 1);
@@ -400,7 +400,7 @@ START_TEST(python_redis_both_ways)
 }
 END_TEST
 
-/* ---- a bare id ---- */
+/* ---- repeated ids ---- */
 
 static void send_record(const char *key, int n)
 {
@@ -413,12 +413,12 @@ static const struct {
     const char *key;
     int delivered;
 } identities[] = {{"\"id\"", 4},
-                  {"\"eventId\"", 1},
-                  {"\"id\":7,\"event_id\"", 1},
-                  {"\"specversion\":\"1.0\",\"source\":\"s\",\"id\"", 1}};
+                  {"\"eventId\"", 2},
+                  {"\"id\":7,\"event_id\"", 2},
+                  {"\"specversion\":\"1.0\",\"source\":\"s\",\"id\"", 2}};
 
 /* Each message is received by channel and by pattern. */
-START_TEST(bare_id_suppresses_only_a_repeat_of_its_last_message)
+START_TEST(repeated_id_suppresses_only_a_resent_message)
 {
     static const int states[] = {0, 0, 1, 0, 1, 1};
     atomic_int exact = 0;
@@ -447,13 +447,13 @@ static evbus *open_claimer(atomic_int *handled)
     return claimer;
 }
 
-START_TEST(bare_id_is_claimed_once_for_each_message)
+START_TEST(repeated_id_is_claimed_once_for_each_message)
 {
     atomic_int handled = 0;
     server = server_start(NULL);
     evbus *one = open_claimer(&handled), *two = open_claimer(&handled);
     for (int n = 0; n < 5; n++)
-        send_record("\"id\"", n);
+        send_record(identities[_i].key, n);
     expect_count(&handled, 5, SOON);
     struct wait w = wait_for(SOON);
     while (evbus_stat(one, "claims_lost") + evbus_stat(two, "claims_lost") < 5)
@@ -482,20 +482,39 @@ START_TEST(claim_skips_a_state_that_returns)
 }
 END_TEST
 
-/* Release 0.3.0 claims a bare id by type and id alone, as every release claims an eventId. In a
- * rolling upgrade, whichever claims first must exclude the other. */
+/* The newest release claims an eventId by type and id alone, as every release claims a bus's event.
+ * In a rolling upgrade, whichever claims first must exclude the other. */
 START_TEST(claims_with_and_without_a_digest_exclude_each_other)
 {
+    static const char *const keys[] = {"\"eventId\"",
+                                       "\"node\":\"0123456789abcdef\",\"seq\":1,\"eventId\""};
     atomic_int handled = 0;
     server = server_start(NULL);
     evbus *claimer = open_claimer(&handled);
-    send_record(_i ? "\"id\"" : "\"eventId\"", 1);
+    send_record(keys[_i], 1);
     expect_count(&handled, 1, SOON);
-    send_record(_i ? "\"eventId\"" : "\"id\"", 1);
+    send_record(keys[!_i], 1);
     expect_stat(claimer, "claims_lost", 1, SOON);
     bus_end(claimer);
     ck_assert_int_eq(atomic_load(&handled), 1);
     server_free(server);
+}
+END_TEST
+
+START_TEST(attributes_distinguish_messages_without_data)
+{
+    open_with("", "deliver");
+    for (int n = 0; n < 4; n++) {
+        char text[120];
+        snprintf(
+            text, sizeof text,
+            "{\"eventId\":\"m\",\"type\":\"score\",\"version\":1,\"timestamp\":%d,\"goals\":%d}", n,
+            n / 2);
+        ck_assert_int_gt(server_publish(server, "score", text, strlen(text)), 0);
+    }
+    expect_stat(bus, "duplicates", 2, SOON);
+    expect_count(&last.count, 2, SOON);
+    close_all();
 }
 END_TEST
 
@@ -515,9 +534,10 @@ int main(int argc, char **argv)
     suite_add(suite, "python_redis_both_ways", python_redis_both_ways, 40);
     TCase *ids = tcase_create("bare_id");
     suite_set_timeout(ids, 30);
-    tcase_add_loop_test(ids, bare_id_suppresses_only_a_repeat_of_its_last_message, 0,
+    tcase_add_loop_test(ids, repeated_id_suppresses_only_a_resent_message, 0,
                         sizeof identities / sizeof identities[0]);
-    tcase_add_test(ids, bare_id_is_claimed_once_for_each_message);
+    tcase_add_loop_test(ids, repeated_id_is_claimed_once_for_each_message, 0, 2);
+    tcase_add_test(ids, attributes_distinguish_messages_without_data);
     tcase_add_test(ids, claim_skips_a_state_that_returns);
     tcase_add_loop_test(ids, claims_with_and_without_a_digest_exclude_each_other, 0, 2);
     suite_add_tcase(suite, ids);

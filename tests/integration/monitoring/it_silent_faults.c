@@ -1,5 +1,4 @@
-/* it_silent_faults.c - warnings for two mistakes that no call reports: releasing an event without a
- * result again and again, and reusing an id for other data. */
+/* it_silent_faults.c - the warning about releasing an event without a result again and again. */
 #include "base/clock.h"
 #include "base/list.h"
 #include "harness/bus.h"
@@ -8,8 +7,6 @@
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <string.h>
-
-/* ---- releases without a result ---- */
 
 static _Atomic int64_t clock_ms = 1;
 static evbus *local_bus;
@@ -99,48 +96,9 @@ START_TEST(returning_does_not_warn)
 }
 END_TEST
 
-/* ---- reused ids ---- */
-
-#define CLOUD_EVENT "{\"specversion\":\"1.0\",\"id\":\"a\",\"source\":\"s\",\"type\":\"odds\","
-
-static const struct {
-    const char *first, *changed;
-} messages[] = {
-    {"{\"eventId\":\"a\",\"payload\":1}", "{\"eventId\":\"a\",\"payload\":2}"},
-    {CLOUD_EVENT "\"data\":1}", CLOUD_EVENT "\"data\":2}"},
-};
-
-static void send_times(struct server *server, const char *message, int count)
-{
-    for (int i = 0; i < count; i++)
-        server_publish(server, "evbus:events:odds", message, strlen(message));
-}
-
-START_TEST(only_a_duplicate_with_other_data_warns)
-{
-    atomic_int handled = 0;
-    struct server *server = server_start(NULL);
-    evbus *bus = server_bus(server, NULL);
-    log_watch(bus);
-    must_subscribe(bus, "odds", "deliver=inline", handle_count, &handled);
-
-    send_times(server, messages[_i].first, 3);
-    expect_stat(bus, "duplicates", 2, SOON);
-    ck_assert_int_eq(log_warnings("odds was dropped as a duplicate"), 0);
-
-    send_times(server, messages[_i].changed, 3);
-    expect_stat(bus, "duplicates", 5, SOON);
-    ck_assert_int_eq(log_warnings("odds was dropped as a duplicate"), 1);
-    ck_assert_int_eq(handled, 1);
-    bus_end(bus);
-    server_free(server);
-}
-END_TEST
-
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("silent faults");
-    suite_add_loop(suite, NULL, only_a_duplicate_with_other_data_warns, 60, EVB_COUNT(messages));
     suite_use_fixture(open_queue, free_queue);
     suite_add(suite, NULL, thousandth_release_warns_once_a_minute, 60);
     suite_add(suite, NULL, alternating_events_are_counted_separately, 60);

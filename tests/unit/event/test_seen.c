@@ -324,14 +324,6 @@ START_TEST(no_memory)
 }
 END_TEST
 
-START_TEST(other_content_counts_only_until_the_id_expires)
-{
-    ck_assert(evb_seen_id(&seen, "a", 1, 7, 0));
-    ck_assert(evb_seen_id_differs(&seen, "a", 1, 8, seen.age_ms));
-    ck_assert(!evb_seen_id_differs(&seen, "a", 1, 8, seen.age_ms + 1));
-}
-END_TEST
-
 int main(void)
 {
     Suite *suite = suite_create("seen");
@@ -360,7 +352,6 @@ int main(void)
     tcase_add_test(tests, no_window);
     tcase_add_test(tests, the_first_id_allocates_the_window);
     tcase_add_test(tests, no_memory);
-    tcase_add_test(tests, other_content_counts_only_until_the_id_expires);
     srunner_run_all(runner, CK_NORMAL);
     int failed = srunner_ntests_failed(runner);
     srunner_free(runner);

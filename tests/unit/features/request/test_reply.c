@@ -106,9 +106,10 @@ static const struct {
     {"\"replyTo\":\"\"", "is not a request"},
     {"\"replyTo\":\"a\\nb\"", "is not a request"},
     {"\"replyTo\":{\"to\":\"evbus:inbox:x\"}", "is not a request"},
-    {"\"replyTo\":\"evbus:events:task.created\"", "answers go to evbus:inbox:..."},
-    {"\"replyTo\":\"evbus:inbox:\"", "answers go to evbus:inbox:..."},
-    {"\"replyTo\":\"evbus:inbo\"", "answers go to evbus:inbox:..."},
+    {"\"replyTo\":\"evbus:events:task.created\"", "is not a request"},
+    {"\"replyTo\":\"evbus:inbox:\"", "is not a request"},
+    {"\"replyTo\":\"evbus:inbo\"", "is not a request"},
+    {"\"replyTo\":\"other:inbox:x\"", "answers go to evbus:inbox:..."},
     {"\"inReplyTo\":\"evbus:inbox:x\"", "is not a request"},
 };
 
