@@ -593,12 +593,14 @@ char *evbus_services_json(evbus *bus, int wait_ms);
 
 /*
  * ---- claims ----
- * A key in Redis that only one bus holds at a time, for ttl_ms (0: the setting claim.ttl). The
- * result is 1 if this bus holds the key, with its time renewed if it did before, and 0 if another
- * owner does.
+ * A key in Redis that only one call wins, for ttl_ms (0: the setting claim.ttl). A claim's result
+ * is 1 if this call has won the key, and 0 if it is held, even by this bus. A renewal's is 1 if
+ * the bus now holds the key for ttl_ms, and 0 if it does not hold it.
  */
 int evbus_claim_async(evbus *bus, const char *key, int64_t ttl_ms, evbus_done_fn fn, void *user);
 int evbus_claim(evbus *bus, const char *key, int64_t ttl_ms, int timeout_ms);
+int evbus_renew_async(evbus *bus, const char *key, int64_t ttl_ms, evbus_done_fn fn, void *user);
+int evbus_renew(evbus *bus, const char *key, int64_t ttl_ms, int timeout_ms);
 int evbus_release(evbus *bus, const char *key); /* never waits */
 
 /*
@@ -612,6 +614,7 @@ int evbus_queue_request(evbus_queue *queue, evbus_event *event, const char *opti
 int evbus_queue_history(evbus_queue *queue, const char *query, int64_t tag);
 int evbus_queue_flush(evbus_queue *queue, int64_t tag);
 int evbus_queue_claim(evbus_queue *queue, const char *key, int64_t ttl_ms, int64_t tag);
+int evbus_queue_renew(evbus_queue *queue, const char *key, int64_t ttl_ms, int64_t tag);
 int evbus_queue_cancel(evbus_queue *queue, const char *type, const char *id, int64_t tag);
 int evbus_queue_dead_retry(evbus_queue *queue, const evbus_event *letter, int64_t tag);
 int evbus_queue_dead_drop(evbus_queue *queue, const evbus_event *letter, int64_t tag);

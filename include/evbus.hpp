@@ -495,10 +495,15 @@ public:
         return checked(evbus_cancel(raw(), type, id, in_ms(timeout))) == 1;
     }
 
-    /* Whether this bus now holds the key. */
+    /* Whether this call has won the key. False while it is held, even by this bus. */
     bool claim(const text &key, milliseconds ttl, milliseconds timeout) const
     {
         return checked(evbus_claim(raw(), key, ttl.count(), in_ms(timeout))) == 1;
+    }
+    /* Makes a claim last for `ttl` from now. False if this bus does not hold the key. */
+    bool renew(const text &key, milliseconds ttl, milliseconds timeout) const
+    {
+        return checked(evbus_renew(raw(), key, ttl.count(), in_ms(timeout))) == 1;
     }
     void release(const text &key) const { checked(evbus_release(raw(), key)); }
 

@@ -360,8 +360,12 @@ TEST_CASE("one bus holds a claim")
     const auto here = connected(server), there = connected(server);
     CHECK(here.claim("report", 1min, 10s));
     CHECK_FALSE(there.claim("report", 1min, 10s));
+    CHECK_FALSE(here.claim("report", 1min, 10s));
+    CHECK(here.renew("report", 1min, 10s));
+    CHECK_FALSE(there.renew("report", 1min, 10s));
     here.release("report");
-    CHECK(soon([&there] { return there.claim("report", 1min, 10s); }));
+    CHECK(soon(
+        [&there] { return there.claim("report", 1min, 10s) || there.renew("report", 1min, 10s); }));
 }
 
 TEST_CASE("a loop passes on its event's correlation id, and a kept event does not")

@@ -108,17 +108,32 @@ func (b *Bus) Cancel(ctx context.Context, eventType, id string) (bool, error) {
 	return canceled.result == 1, err
 }
 
-// Claim takes a key in Redis that one bus holds at a time, or renews it, and tells whether it has it.
-// The key is free again after ttl (0: the setting claim.ttl) or by Release. If ctx ends
-// while Redis is being asked, the bus may hold the key until then.
+// Claim takes a key in Redis, and reports whether this call has won it. It returns false while anyone holds the key,
+// even this bus. The key is free again after ttl (0: the setting claim.ttl) or by Release. If the claim succeeds
+// after ctx has ended, it is released.
 func (b *Bus) Claim(ctx context.Context, key string, ttl time.Duration) (bool, error) {
 	if err := check(key); err != nil {
 		return false, err
 	}
-	claimed, err := b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
+	claimed, err := b.askOrUndo(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
 		return C.evbus_queue_claim(queue, text(key), millis(ttl), tag)
+	}, func(late answer) {
+		if late.result == 1 {
+			_ = b.Release(key) // if that fails, the key expires
+		}
 	})
 	return claimed.result == 1, err
+}
+
+// Renew makes a claim last for ttl from now (0: the setting claim.ttl). It returns false if this bus does not hold the key.
+func (b *Bus) Renew(ctx context.Context, key string, ttl time.Duration) (bool, error) {
+	if err := check(key); err != nil {
+		return false, err
+	}
+	renewed, err := b.ask(ctx, func(queue *C.evbus_queue, tag C.int64_t) C.int {
+		return C.evbus_queue_renew(queue, text(key), millis(ttl), tag)
+	})
+	return renewed.result == 1, err
 }
 
 // Release frees a key that Claim has taken.

@@ -130,6 +130,11 @@ func (a *answers) free() {
 
 // ask starts something, unless ctx has ended, and waits for the answer.
 func (b *Bus) ask(ctx context.Context, start func(*C.evbus_queue, C.int64_t) C.int) (answer, error) {
+	return b.askOrUndo(ctx, start, nil)
+}
+
+// askOrUndo is ask, but passes an answer that comes after ctx has ended to undo, unless that is nil.
+func (b *Bus) askOrUndo(ctx context.Context, start func(*C.evbus_queue, C.int64_t) C.int, undo func(answer)) (answer, error) {
 	if ctx.Err() != nil {
 		return answer{}, ended(ctx, errDeadline.Message)
 	}
@@ -142,6 +147,9 @@ func (b *Bus) ask(ctx context.Context, start func(*C.evbus_queue, C.int64_t) C.i
 	case a := <-came:
 		return a, a.err
 	case <-ctx.Done():
+		if undo != nil {
+			go func() { undo(<-came) }()
+		}
 		return answer{}, ended(ctx, "no answer came before the context's deadline")
 	}
 }

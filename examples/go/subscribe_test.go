@@ -95,6 +95,17 @@ func TestEndedContextStartsNothing(t *testing.T) {
 	equal(t, []any{claimed, cancelled, len(groups), err}, []any{true, true, 0, nil})
 }
 
+func TestOneCallWinsAKeyAndRenewExtendsIt(t *testing.T) {
+	bus := newServer(t).open("one")
+	var results []bool
+	for _, call := range []func(context.Context, string, time.Duration) (bool, error){bus.Renew, bus.Claim, bus.Claim, bus.Renew} {
+		result, err := call(background, "key", time.Hour)
+		must(t, err)
+		results = append(results, result)
+	}
+	equal(t, results, []bool{false, true, false, true})
+}
+
 func TestChannelReturnsWhatWasNotReceived(t *testing.T) {
 	redis := newServer(t)
 	for name, option := range stored {

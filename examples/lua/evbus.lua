@@ -83,6 +83,7 @@ int evbus_queue_request(evbus_queue *queue, evbus_event *event, const char *opti
 int evbus_queue_history(evbus_queue *queue, const char *query, int64_t tag);
 int evbus_queue_flush(evbus_queue *queue, int64_t tag);
 int evbus_queue_claim(evbus_queue *queue, const char *key, int64_t ttl_ms, int64_t tag);
+int evbus_queue_renew(evbus_queue *queue, const char *key, int64_t ttl_ms, int64_t tag);
 int evbus_queue_cancel(evbus_queue *queue, const char *type, const char *id, int64_t tag);
 int evbus_queue_close_bus(evbus_queue *queue, int timeout_ms, int64_t tag);
 int evbus_answer_error(const evbus_event *answer);
@@ -956,15 +957,24 @@ function Bus:flush(extra)
     return true
 end
 
---- Takes a key that one bus holds at a time, for so many seconds. False: another one has it.
-function Bus:claim(key, ttl)
+local function hold(self, call, key, ttl)
     key = text_argument(key, "the key")
     local ttl_ms = at_most(milliseconds(ttl, "ttl", 0), LONGEST_SPAN_MS)
-    local done, result, code = ask(self, evbus.poll, lib.evbus_queue_claim, key, ttl_ms)
+    local done, result, code = ask(self, evbus.poll, call, key, ttl_ms)
     if not done then
         return nil, result, code
     end
     return result == 1
+end
+
+--- Takes a key for so many seconds. False: it is held, even if by this bus.
+function Bus:claim(key, ttl)
+    return hold(self, lib.evbus_queue_claim, key, ttl)
+end
+
+--- Makes a claim last for so many seconds from now. False: this bus does not hold the key.
+function Bus:renew(key, ttl)
+    return hold(self, lib.evbus_queue_renew, key, ttl)
 end
 
 --- Frees a key that claim() has taken.

@@ -310,6 +310,12 @@ class Bus {
     return this.#answers.ask('evbus_queue_claim', [text('the key', key), ms], isDone);
   }
 
+  /** @type {Api['renew']} */
+  async renew(key, ttl) {
+    const ms = toMs('ttl', ttl, this.#warn) ?? 0;
+    return this.#answers.ask('evbus_queue_renew', [text('the key', key), ms], isDone);
+  }
+
   /** @type {Api['release']} */
   release(key) {
     check(C.evbus_release(this.handle, text('the key', key)));

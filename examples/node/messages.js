@@ -27,8 +27,8 @@ const methods = {
   set_password: 'setPassword',
 };
 const sameName =
-  'ack cancel claim close durables fail groups health history publish reconnect reject release reply request ' +
-  'return services stats subscribe';
+  'ack cancel claim close durables fail groups health history publish reconnect reject release renew reply ' +
+  'request return services stats subscribe';
 for (const name of sameName.split(' ')) methods[name] = name;
 
 /** A call, or the name with which a message begins. Manual pages, such as evbus_acl(7), do not match. */

@@ -58,6 +58,7 @@ int evbus_queue_request(evbus_queue *queue, evbus_event *event, const char *opti
 int evbus_queue_history(evbus_queue *queue, const char *query, int64_t tag);
 int evbus_queue_flush(evbus_queue *queue, int64_t tag);
 int evbus_queue_claim(evbus_queue *queue, const char *key, int64_t ttl_ms, int64_t tag);
+int evbus_queue_renew(evbus_queue *queue, const char *key, int64_t ttl_ms, int64_t tag);
 int evbus_queue_cancel(evbus_queue *queue, const char *type, const char *id, int64_t tag);
 int evbus_queue_dead_retry(evbus_queue *queue, const evbus_event *letter, int64_t tag);
 int evbus_queue_dead_drop(evbus_queue *queue, const evbus_event *letter, int64_t tag);

@@ -542,11 +542,14 @@ describe("with Redis", function()
         local one, other = open("one"), open("other")
         assert.is_true(one:claim("report", 60))
         assert.is_false(other:claim("report", 60))
+        assert.is_false(one:claim("report", 60))
+        assert.is_true(one:renew("report", 60))
+        assert.is_false(other:renew("report", 60))
         assert(one:release("report")) -- on its way, for this does not wait
         local till = os.time() + 10
         while not other:claim("report", 60) and os.time() < till do
         end
-        assert.is_true(other:claim("report", 60))
+        assert.is_true(other:renew("report", 60))
         assert(one:close())
         assert(other:close())
     end)

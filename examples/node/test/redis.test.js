@@ -175,6 +175,17 @@ test('durations may be fractional', async () => {
   assert.equal(await bus.claim('report', 1000.5), true);
 });
 
+test('one call wins a key, and renew() extends only a claim that the bus holds', async () => {
+  const bus = await open('shop');
+  await bus.connected();
+  assert.equal(await bus.renew('invoice', '10m'), false);
+  assert.deepEqual(await Promise.all([bus.claim('invoice', '10m'), bus.claim('invoice', '10m')]), [
+    true,
+    false,
+  ]);
+  assert.equal(await bus.renew('invoice', '10m'), true);
+});
+
 test('a leader that closes leaves its backlog to the next one', async () => {
   const bus = await open('first');
   const held = [];

@@ -622,20 +622,38 @@ class Bus:
         api.evbus_reconnect(self.handle)
 
     def claim(self, key: Name, ttl: Optional[Seconds] = 0, timeout: Optional[Seconds] = None) -> bool:
-        """Hold a key that only one bus holds at a time, for `ttl` seconds; False: another one has it."""
+        """Hold a key for `ttl` seconds; False: it is held, even if by this bus."""
+        return self._hold(lib.evbus_claim, self.claim_async, key, ttl, timeout)
+
+    def claim_async(self, key: Name, ttl: Optional[Seconds] = 0) -> Answer[bool]:
+        """claim() without blocking. The claim can succeed even if you stop waiting for the answer."""
+        return ask(bool, api.evbus_claim_async, self.handle, as_optional_text("key", key), as_ttl_ms(ttl or 0))
+
+    def renew(self, key: Name, ttl: Optional[Seconds] = 0, timeout: Optional[Seconds] = None) -> bool:
+        """Make a claim last for `ttl` seconds from now; False: this bus does not hold the key."""
+        return self._hold(lib.evbus_renew, self.renew_async, key, ttl, timeout)
+
+    def renew_async(self, key: Name, ttl: Optional[Seconds] = 0) -> Answer[bool]:
+        """renew() without blocking."""
+        return ask(bool, api.evbus_renew_async, self.handle, as_optional_text("key", key), as_ttl_ms(ttl or 0))
+
+    def _hold(
+        self,
+        call: Callable[..., int],
+        call_async: Callable[[Name, Optional[Seconds]], Answer[bool]],
+        key: Name,
+        ttl: Optional[Seconds],
+        timeout: Optional[Seconds],
+    ) -> bool:
         check_may_wait()
         timeout_ms = as_timeout_ms(timeout)
         if timeout_ms is None:  # Ctrl-C can interrupt this wait
-            return self.claim_async(key, ttl).result()
+            return call_async(key, ttl).result()
         # The library releases a claim that is won after the timeout.
         arguments = (self.handle, as_optional_text("key", key), as_ttl_ms(ttl or 0), timeout_ms)
         if threading.current_thread() is threading.main_thread():  # Ctrl-C cannot interrupt a call of the library
-            return bool(on_new_thread(lib.evbus_claim, *arguments))
-        return bool(lib.evbus_claim(*arguments))
-
-    def claim_async(self, key: Name, ttl: Optional[Seconds] = 0) -> Answer[bool]:
-        """claim() without blocking."""
-        return ask(bool, api.evbus_claim_async, self.handle, as_optional_text("key", key), as_ttl_ms(ttl or 0))
+            return bool(on_new_thread(call, *arguments))
+        return bool(call(*arguments))
 
     def release(self, key: Name) -> None:
         lib.evbus_release(self.handle, as_optional_text("key", key))

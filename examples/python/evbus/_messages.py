@@ -23,6 +23,7 @@ PHRASES = {
     "evbus_reply_error": "refuse()",
     **{f"from={start}": f'from_="{start}"' for start in ("now", "all")},
     **{f"evbus_{name}": f"{name}()" for name in ("close", "flush", "history", "request", "reply", "cancel", "claim")},
+    "evbus_renew": "renew()",
     **{f"evbus_event_{name}": f"{name}()" for name in ("ack", "nack", "reject")},
     **{f"EVBUS_{name}": f"Flag.{name}" for name in ("LOCAL_ONLY", "REDIS_ONLY", "NO_HISTORY", "BATCH", "FOLLOW_UP")},
 }

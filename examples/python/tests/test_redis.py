@@ -38,6 +38,13 @@ class Remote(WithRedis):
             here.request("nobody").result(5)
         self.assertEqual(caught.exception.code, evbus.Code.ENORESPONDER)
 
+    def test_one_call_wins_a_key_and_renew_extends_it(self) -> None:
+        bus = self.open()
+        bus.wait(30)
+        self.assertFalse(bus.renew("invoice", ttl=600))
+        self.assertEqual([bus.claim("invoice", ttl=600), bus.claim("invoice", ttl=600)], [True, False])
+        self.assertEqual([bus.renew("invoice", ttl=600), bus.renew("invoice", ttl=600, timeout=30)], [True, True])
+
     def test_a_claim_that_is_won_after_its_timeout_is_released(self) -> None:
         here, there = self.open(), self.open()
         here.wait(5)

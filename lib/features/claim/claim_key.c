@@ -1,4 +1,10 @@
-/* claim_key.c - evbus_claim(), evbus_release(). Doors: any thread; jobs: loop. */
+/*
+ * claim_key.c - evbus_claim(), evbus_renew(), evbus_release(). Doors: any thread; jobs: loop.
+ *
+ * The owner in Redis is the bus, and the table of held keys says whether a call has won the key.
+ * Redis can name the bus although none has: after a lost reply, a timeout or a pending release.
+ * The next claim then adopts the key: it reserves it in the table, and sets its own time to live.
+ */
 #include "features/claim/claim_key.h"
 #include "base/alloc.h"
 #include "base/clock.h"
@@ -8,14 +14,15 @@
 
 enum { CALLS_MOST = 10000, HELD_MOST = 10000, KEY_MOST = 512, LOST_MOST_MS = 10000 };
 #define TTL_MOST_MS INT64_C(31536000000)
+#define RESERVED    INT64_MAX /* held.until_ms while a call adopts the key */
 
 struct call { /* evbus_claim() or evbus_release() on its way */
     struct evb_op op;
     struct evb_partition *part; /* borrowed: of its key */
     struct evb_key_lease lease;
     struct evb_lease_route route;
+    /* evbus_claim() has CLAIM, and TAKE while it adopts the key */
     enum evb_key_lease_verb verb;
-    bool held_before;   /* by this bus, when it was won */
     bool late;          /* RELEASE: of what was won when nobody waited any more */
     bool unreachable;   /* the master of its key was, at the last attempt */
     int64_t until_ms;   /* RELEASE: what it held ends by itself then. CLOCK_BOOTTIME */
@@ -38,23 +45,31 @@ static int64_t held_until(struct evb_claims *claims, const char *key)
     return held && held->until_ms > evb_clock_boot_ms() ? held->until_ms : 0;
 }
 
-/* Returns what held_until() said before. */
+static int64_t look_up(struct evb_claims *claims, const char *key)
+{
+    pthread_mutex_lock(&claims->lock);
+    int64_t until_ms = held_until(claims, key);
+    pthread_mutex_unlock(&claims->lock);
+    return until_ms;
+}
+
+/* Returns what held_until() said before. A reservation stays, and counts as 0. */
 static int64_t forget(struct evb_claims *claims, const char *key)
 {
     pthread_mutex_lock(&claims->lock);
     int64_t until_ms = held_until(claims, key);
-    struct held *held = evb_map_remove(&claims->held, key, strlen(key));
+    struct held *held =
+        until_ms == RESERVED ? NULL : evb_map_remove(&claims->held, key, strlen(key));
     pthread_mutex_unlock(&claims->lock);
     evb_free(held);
-    return until_ms;
+    return until_ms == RESERVED ? 0 : until_ms;
 }
 
-/* False: no memory. *before: this bus held it already. */
-static bool remember(struct evb_claims *claims, const char *key, int64_t until_ms, bool *before)
+/* False: no memory. */
+static bool remember(struct evb_claims *claims, const char *key, int64_t until_ms)
 {
     struct held *fresh = evb_calloc(1, sizeof *fresh);
     pthread_mutex_lock(&claims->lock);
-    *before = held_until(claims, key) != 0;
     struct held *held = evb_map_get(&claims->held, key, strlen(key));
     if (!held && fresh && evb_map_put(&claims->held, key, strlen(key), fresh) == 0) {
         held = fresh;
@@ -65,6 +80,16 @@ static bool remember(struct evb_claims *claims, const char *key, int64_t until_m
     pthread_mutex_unlock(&claims->lock);
     evb_free(fresh);
     return held != NULL;
+}
+
+/* A key that was released during its renewal stays released. */
+static void extend(struct evb_claims *claims, const char *key, int64_t until_ms)
+{
+    pthread_mutex_lock(&claims->lock);
+    struct held *held = evb_map_get(&claims->held, key, strlen(key));
+    if (held && held->until_ms != RESERVED)
+        held->until_ms = until_ms;
+    pthread_mutex_unlock(&claims->lock);
 }
 
 static void forget_old(struct evb_claims *claims)
@@ -86,18 +111,14 @@ static int admit(struct evb_claims *claims, const char *key)
     return full ? evb_fail(EVBUS_EFULL, "this bus holds %d keys: release some", HELD_MOST) : 0;
 }
 
-/* It has won the key, or asks for it. */
-static bool is_wanted(struct evbus *bus, const char *key)
+static bool is_being_claimed(const struct evbus *bus, const char *key)
 {
-    struct evb_claims *claims = evb_claims_of(bus);
-    pthread_mutex_lock(&claims->lock);
-    bool held = held_until(claims, key) != 0;
-    pthread_mutex_unlock(&claims->lock);
-    EVB_LIST_EACH(&claims->calls, node) {
+    EVB_LIST_EACH(&evb_claims_of(bus)->calls, node) {
         const struct call *call = evb_container(node, struct call, op.node);
-        held = held || (call->verb == EVB_KEY_LEASE_TAKE && !strcmp(call->key, key));
+        if (call->verb == EVB_KEY_LEASE_CLAIM && !strcmp(call->key, key))
+            return true;
     }
-    return held;
+    return false;
 }
 
 /* ---- a call's end ---- */
@@ -109,18 +130,19 @@ static void fini(struct evb_op *op)
 
 static int release(struct evbus *bus, const char *key, bool late);
 
-/* Won too late for whoever asked: it is free again, unless this bus held it before, or another one
- * of its callers may have it. */
+/* Won too late for whoever asked: it is free again. */
 static void give_back(struct evb_op *op, int result, void *value)
 {
     const struct call *call = evb_container(op, struct call, op);
     (void)value;
-    if (result == 1 && !call->held_before)
+    if (result == 1 && call->verb != EVB_KEY_LEASE_RENEW)
         release(op->bus, call->name, true);
 }
 
 static void end(struct call *call, int result)
 {
+    if (call->verb == EVB_KEY_LEASE_TAKE && result != 1) /* ends the reservation */
+        remember(evb_claims_of(call->op.bus), call->key, 0);
     if (evb_claims_of(call->op.bus)->router)
         evb_key_route_end(&call->route.key);
     evb_op_end(&call->op, result);
@@ -195,10 +217,21 @@ static void retry(struct call *call)
         keep(call);
 }
 
+/* A release of a key that was claimed anew, or a renewal of one that no call has won. */
+static bool is_obsolete(const struct call *call)
+{
+    int64_t until_ms = look_up(evb_claims_of(call->op.bus), call->key);
+    if (call->verb == EVB_KEY_LEASE_RENEW) /* a repeated one may have succeeded */
+        return !call->give_up_ms && (!until_ms || until_ms == RESERVED);
+    if (call->verb != EVB_KEY_LEASE_RELEASE)
+        return false;
+    bool is_delayed = call->late || call->again_ms;
+    return until_ms || (is_delayed && is_being_claimed(call->op.bus, call->key));
+}
+
 static void ask(struct call *call)
 {
-    bool since = call->verb == EVB_KEY_LEASE_RELEASE && (call->late || call->again_ms);
-    if (since && is_wanted(call->op.bus, call->key)) /* claimed anew */
+    if (is_obsolete(call))
         end(call, 0);
     else if (send_command(call))
         return;
@@ -213,9 +246,45 @@ static int won(struct call *call)
 {
     struct evbus *bus = call->op.bus;
     evb_count(&bus->metrics, EVB_COUNT_claims_won, 1);
-    if (remember(evb_claims_of(bus), call->key, call->lease.until_ms, &call->held_before))
+    if (remember(evb_claims_of(bus), call->key, call->lease.until_ms))
         return 1;
     return evb_fail_memory(); /* its time to live ends it */
+}
+
+static int lost(const struct call *call)
+{
+    if (call->verb != EVB_KEY_LEASE_RENEW)
+        evb_count(&call->op.bus->metrics, EVB_COUNT_claims_lost, 1);
+    return 0;
+}
+
+static void adopt(struct call *call)
+{
+    if (!remember(evb_claims_of(call->op.bus), call->key, RESERVED)) {
+        end(call, evb_fail_memory());
+        return;
+    }
+    call->verb = EVB_KEY_LEASE_TAKE;
+    ask(call);
+}
+
+/* Redis names this bus as the owner. */
+static void granted(struct call *call, bool was_free)
+{
+    struct evb_claims *claims = evb_claims_of(call->op.bus);
+    int64_t until_ms = look_up(claims, call->key);
+    bool has_winner = until_ms == RESERVED || (until_ms && !was_free);
+
+    if (call->verb == EVB_KEY_LEASE_RENEW) {
+        extend(claims, call->key, call->lease.until_ms);
+        end(call, 1);
+    } else if (call->verb == EVB_KEY_LEASE_CLAIM && has_winner) {
+        end(call, lost(call));
+    } else if (call->verb == EVB_KEY_LEASE_TAKE || was_free || evb_op_is_abandoned(&call->op)) {
+        end(call, won(call));
+    } else {
+        adopt(call);
+    }
 }
 
 static void taken(struct call *call, const struct evb_key_lease_answer *answer)
@@ -223,7 +292,7 @@ static void taken(struct call *call, const struct evb_key_lease_answer *answer)
     struct evbus *bus = call->op.bus;
     switch (answer->result) {
     case EVB_KEY_LEASE_OK:
-        end(call, won(call));
+        granted(call, answer->was_free);
         break;
     case EVB_KEY_LEASE_PASSES:
     case EVB_KEY_LEASE_UNSENT:
@@ -233,9 +302,8 @@ static void taken(struct call *call, const struct evb_key_lease_answer *answer)
         end(call, refused(bus, answer->error));
         break;
     default:
-        evb_count(&bus->metrics, EVB_COUNT_claims_lost, 1);
         forget(evb_claims_of(bus), call->key);
-        end(call, 0);
+        end(call, lost(call));
     }
 }
 
@@ -247,17 +315,15 @@ static void on_lease(struct evb_key_lease *lease, const struct evb_key_lease_ans
     bool routed = evb_claims_are_routed(bus);
     if (routed && evb_lease_route_follow(&call->route, &answer))
         return;
-    if (call->verb == EVB_KEY_LEASE_RELEASE) {
-        forget(evb_claims_of(bus), call->key); /* an earlier renewal may have succeeded since */
-        evb_key_route_end(&call->route.key);   /* a later claim need not wait for its retries */
-    }
+    if (call->verb == EVB_KEY_LEASE_RELEASE)
+        evb_key_route_end(&call->route.key); /* a later claim need not wait for its retries */
     call->unreachable = answer.result == EVB_KEY_LEASE_UNSENT;
     bool transient = call->unreachable || answer.result == EVB_KEY_LEASE_PASSES;
     if (answer.result == EVB_KEY_LEASE_LOST)
         retry(call);
     else if (transient && (call->verb == EVB_KEY_LEASE_RELEASE || (routed && call->give_up_ms)))
         say_again(call);
-    else if (call->verb == EVB_KEY_LEASE_TAKE)
+    else if (call->verb != EVB_KEY_LEASE_RELEASE)
         taken(call, &answer);
     else
         end(call, 0);
@@ -368,35 +434,38 @@ static struct call *call_new(struct evbus *bus, enum evb_key_lease_verb verb, co
 }
 
 /* NULL: an error. */
-static struct call *claim_new(struct evbus *bus, const char *key, int64_t ttl_ms)
+static struct call *claim_new(struct evbus *bus, enum evb_key_lease_verb verb, const char *key,
+                              int64_t ttl_ms)
 {
+    bool renews = verb == EVB_KEY_LEASE_RENEW;
     if (ttl_ms < 0 || ttl_ms > TTL_MOST_MS) {
-        evb_fail(EVBUS_EINVAL, "evbus_claim: ttl_ms %lld: 1 to %lld, or 0 for claim.ttl",
-                 (long long)ttl_ms, (long long)TTL_MOST_MS);
+        evb_fail(EVBUS_EINVAL, "%s: ttl_ms %lld: 1 to %lld, or 0 for claim.ttl",
+                 renews ? "evbus_renew" : "evbus_claim", (long long)ttl_ms, (long long)TTL_MOST_MS);
         return NULL;
     }
-    struct call *call = call_new(bus, EVB_KEY_LEASE_TAKE, key);
+    struct call *call = call_new(bus, verb, key);
     if (!call)
         return NULL;
     call->op.needs_redis = true;
     call->lease.ttl_ms = ttl_ms ? ttl_ms : evb_config_number(bus->config, EVB_CFG_CLAIM_TTL);
-    int rc = atomic_load(&evb_claims_of(bus)->calling) > CALLS_MOST
-                 ? evb_fail(EVBUS_EFULL, "%d claims wait for their answers", CALLS_MOST)
-                 : admit(evb_claims_of(bus), call->key);
+    int rc = renews ? 0 : admit(evb_claims_of(bus), call->key);
+    if (atomic_load(&evb_claims_of(bus)->calling) > CALLS_MOST)
+        rc = evb_fail(EVBUS_EFULL, "%d claims wait for their answers", CALLS_MOST);
     if (rc == 0)
         return call;
     evb_op_free(&call->op);
     return NULL;
 }
 
-int evbus_claim_async(evbus *bus, const char *key, int64_t ttl_ms, evbus_done_fn fn, void *user)
+static int post_call(struct evbus *bus, const char *name, enum evb_key_lease_verb verb,
+                     const char *key, int64_t ttl_ms, evbus_done_fn fn, void *user)
 {
-    int rc = check(bus, "evbus_claim_async", key);
+    int rc = check(bus, name, key);
     if (rc == 0 && !fn)
-        rc = evb_fail(EVBUS_EINVAL, "evbus_claim_async: no function to call (NULL)");
+        rc = evb_fail(EVBUS_EINVAL, "%s: no function to call (NULL)", name);
     if (rc != 0)
         return rc;
-    struct call *call = claim_new(bus, key, ttl_ms);
+    struct call *call = claim_new(bus, verb, key, ttl_ms);
     if (!call)
         return evbus_last_code();
     call->op.done = fn;
@@ -404,22 +473,43 @@ int evbus_claim_async(evbus *bus, const char *key, int64_t ttl_ms, evbus_done_fn
     return evb_op_post(&call->op);
 }
 
-int evbus_claim(evbus *bus, const char *key, int64_t ttl_ms, int timeout_ms)
+static int run_call(struct evbus *bus, const char *name, enum evb_key_lease_verb verb,
+                    const char *key, int64_t ttl_ms, int timeout_ms)
 {
     struct evb_caller caller;
-    int rc = check(bus, "evbus_claim", key);
+    int rc = check(bus, name, key);
     if (rc == 0)
-        rc = evb_op_check_timeout(bus, "evbus_claim", timeout_ms);
-    struct call *call = rc == 0 ? claim_new(bus, key, ttl_ms) : NULL;
+        rc = evb_op_check_timeout(bus, name, timeout_ms);
+    struct call *call = rc == 0 ? claim_new(bus, verb, key, ttl_ms) : NULL;
     if (!call)
         return rc != 0 ? rc : evbus_last_code();
     rc = evb_op_run(&call->op, &caller, timeout_ms);
     if (rc == EVBUS_ETIMEDOUT)
-        evb_fail(rc,
-                 "Redis has not decided the claim within %d ms (%s): if it succeeds later, it is "
-                 "released",
-                 timeout_ms, caller.why);
+        evb_fail(rc, "Redis has not decided the claim within %d ms (%s): %s", timeout_ms,
+                 caller.why,
+                 verb == EVB_KEY_LEASE_RENEW ? "renew it again before it expires"
+                                             : "if it succeeds later, it is released");
     return rc;
+}
+
+int evbus_claim_async(evbus *bus, const char *key, int64_t ttl_ms, evbus_done_fn fn, void *user)
+{
+    return post_call(bus, __func__, EVB_KEY_LEASE_CLAIM, key, ttl_ms, fn, user);
+}
+
+int evbus_claim(evbus *bus, const char *key, int64_t ttl_ms, int timeout_ms)
+{
+    return run_call(bus, __func__, EVB_KEY_LEASE_CLAIM, key, ttl_ms, timeout_ms);
+}
+
+int evbus_renew_async(evbus *bus, const char *key, int64_t ttl_ms, evbus_done_fn fn, void *user)
+{
+    return post_call(bus, __func__, EVB_KEY_LEASE_RENEW, key, ttl_ms, fn, user);
+}
+
+int evbus_renew(evbus *bus, const char *key, int64_t ttl_ms, int timeout_ms)
+{
+    return run_call(bus, __func__, EVB_KEY_LEASE_RENEW, key, ttl_ms, timeout_ms);
 }
 
 static int release(struct evbus *bus, const char *key, bool late)

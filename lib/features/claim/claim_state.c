@@ -25,17 +25,17 @@ void evb_claims_explain(const struct evbus *bus, const char *error, char *out, s
 
 void evb_claims_refused(struct evbus *bus, const char *error)
 {
+    static const char *const effects[] = {[EVB_AWAY_RUN] = "run in every process (claim.away=run)",
+                                          [EVB_AWAY_SKIP] = "are dropped",
+                                          [EVB_AWAY_WAIT] = "wait"};
     struct evb_claims *claims = evb_claims_of(bus);
     char why[EVB_REFUSAL_TEXT];
     if (claims->told)
         return;
     claims->told = true;
     evb_claims_explain(bus, error, why, sizeof why);
-    evb_log(&bus->log, EVBUS_LOG_WARNING, "redis: claims are refused, so %s: %s",
-            evb_redis_has_several_masters(&bus->partition->redis)
-                ? "their events are dropped"
-                : "claim.away applies to their events",
-            why);
+    evb_log(&bus->log, EVBUS_LOG_WARNING, "redis: claims are refused, so their events %s: %s",
+            effects[evb_claims_refusal_policy(bus)], why);
 }
 
 void evb_claims_put_prefix(struct evb_buf *out, const struct evb_partition *part)

@@ -42,6 +42,17 @@ static inline bool evb_claims_are_routed(const struct evbus *bus)
     return bus->cluster && !bus->sharded;
 }
 
+/* What happens to an event whose claim Redis refuses. The default of claim.away does not apply,
+ * because every process would run the event. Any thread. */
+static inline int64_t evb_claims_refusal_policy(const struct evbus *bus)
+{
+    if (evb_redis_has_several_masters(&bus->partition->redis)) /* no claim will ever succeed */
+        return EVB_AWAY_SKIP;
+    if (!evb_config_is_set(bus->config, EVB_CFG_CLAIM_AWAY))
+        return EVB_AWAY_WAIT;
+    return evb_config_number(bus->config, EVB_CFG_CLAIM_AWAY);
+}
+
 /* What the keys of claims begin with; in a Cluster it has the partition's tag. Any thread. */
 void evb_claims_put_prefix(struct evb_buf *out, const struct evb_partition *part);
 void evb_claims_arm(struct evbus *bus, int64_t at_ms);         /* looks again then, at the latest */

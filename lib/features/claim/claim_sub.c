@@ -252,12 +252,11 @@ static void run_unclaimed(struct evb_claim *claim)
 
 static void refused(struct evb_claim *claim, const char *error)
 {
+    int64_t policy = evb_claims_refusal_policy(bus_of(claim->claims));
     evb_claims_refused(bus_of(claim->claims), error);
-    if (evb_redis_has_several_masters(&claim->claims->part->redis)) /* all would run it, always */
-        evb_claim_drop(claim);
-    else if (claim->claims->away == EVB_AWAY_RUN)
+    if (policy == EVB_AWAY_RUN)
         run_unclaimed(claim);
-    else if (claim->claims->away == EVB_AWAY_SKIP)
+    else if (policy == EVB_AWAY_SKIP)
         evb_claim_drop(claim);
     else
         wait(claim, EVB_CLAIM_LEVELS, -1);

@@ -7,7 +7,9 @@
 
 static const char *const verbs[] = {[EVB_KEY_LEASE_TAKE] = "take",
                                     [EVB_KEY_LEASE_DONE] = "done",
-                                    [EVB_KEY_LEASE_RELEASE] = "release"};
+                                    [EVB_KEY_LEASE_RELEASE] = "release",
+                                    [EVB_KEY_LEASE_CLAIM] = "claim",
+                                    [EVB_KEY_LEASE_RENEW] = "renew"};
 
 /* For each lease, the script replies 1, "" or owner, 0; or 0, owner, ms left; or 2, "done", ms
  * left. `at` is the index of this lease's part. */

@@ -10,9 +10,11 @@
 
 enum evb_key_lease_verb {
     EVB_KEY_LEASE_NONE,
-    EVB_KEY_LEASE_TAKE,   /* and renew */
-    EVB_KEY_LEASE_DONE,   /* the key says so, for ttl_ms */
-    EVB_KEY_LEASE_RELEASE /* the key is gone */
+    EVB_KEY_LEASE_TAKE,    /* and renew */
+    EVB_KEY_LEASE_DONE,    /* the key says so, for ttl_ms */
+    EVB_KEY_LEASE_RELEASE, /* the key is gone */
+    EVB_KEY_LEASE_CLAIM,   /* like TAKE, but the owner's existing lease keeps its time */
+    EVB_KEY_LEASE_RENEW    /* like TAKE, but a free key stays free: OTHERS */
 };
 
 enum evb_key_lease_result {

@@ -227,6 +227,11 @@ int evbus_queue_claim(evbus_queue *queue, const char *key, int64_t ttl_ms, int64
     QUESTION(evbus_claim_async(bus, key, ttl_ms, on_done, question));
 }
 
+int evbus_queue_renew(evbus_queue *queue, const char *key, int64_t ttl_ms, int64_t tag)
+{
+    QUESTION(evbus_renew_async(bus, key, ttl_ms, on_done, question));
+}
+
 int evbus_queue_cancel(evbus_queue *queue, const char *type, const char *id, int64_t tag)
 {
     QUESTION(evbus_cancel_async(bus, type, id, on_done, question));

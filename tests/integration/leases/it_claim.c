@@ -106,7 +106,7 @@ START_TEST(keys)
     long long left = server_command(server, "PTTL evbus:claim:k");
     ck_assert(left > 299000 - (now_us() - from_us) / 1000 && left <= 300000);
     ck_assert_int_eq(evbus_claim(two, "k", 0, SOON), 0);
-    ck_assert_int_eq(evbus_claim(one, "k", 60000, SOON), 1); /* its own, anew */
+    ck_assert_int_eq(evbus_renew(one, "k", 60000, SOON), 1);
     ck_assert_int_le(server_command(server, "PTTL evbus:claim:k"), 60000);
     ck_assert_int_eq(evbus_release(two, "k"), EVBUS_ENOENT);
     ck_assert_int_eq(evbus_release(one, "k"), 0);
@@ -120,7 +120,7 @@ START_TEST(keys)
     ck_assert_int_eq(evbus_claim(two, "k", 0, SOON), 0);
     server_command(server, "SET evbus:claim:s4 1 NX EX 300"); /* as others take it */
     ck_assert_int_eq(evbus_claim(two, "s4", 0, SOON), 0);
-    ck_assert_int_eq(evbus_stat(one, "claims_won"), 3);
+    ck_assert_int_eq(evbus_stat(one, "claims_won"), 2);
     end();
 }
 END_TEST
@@ -157,6 +157,50 @@ static bool is_done(void *result)
 {
     return *(_Atomic int *)result != 99;
 }
+
+static void count_result(int result, void *counts)
+{
+    ck_assert(result == 0 || result == 1);
+    atomic_fetch_add((atomic_int *)counts + result, 1);
+}
+
+START_TEST(one_call_wins_and_losers_keep_its_ttl)
+{
+    static atomic_int counts[2];
+    begin();
+    server_stop(server);
+    for (int i = 0; i < 8; i++)
+        ck_assert_int_eq(evbus_claim_async(one, "k", i ? 1000 : 3600000, count_result, counts), 0);
+    server_continue(server);
+    expect_count(&counts[0], 7, SOON);
+    ck_assert_int_eq(atomic_load(&counts[1]), 1);
+    ck_assert_int_eq(evbus_claim(one, "k", 1000, SOON), 0);
+    ck_assert_int_gt(server_command(server, "PTTL evbus:claim:k"), 1000);
+
+    server_command(server, "DEL evbus:claim:k"); /* Redis decides, not the bus's memory */
+    ck_assert_int_eq(evbus_claim(one, "k", 0, SOON), 1);
+    end();
+}
+END_TEST
+
+START_TEST(renew_never_acquires_a_key)
+{
+    begin();
+    ck_assert_int_eq(evbus_renew(one, "k", -1, SOON), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_renew_async(one, "k", 0, NULL, NULL), EVBUS_EINVAL);
+    ck_assert_int_eq(evbus_renew(one, "k", 0, SOON), 0);
+    ck_assert_int_eq(evbus_claim(one, "k", 0, SOON), 1);
+    ck_assert_int_eq(evbus_renew(two, "k", 0, SOON), 0);
+    ck_assert_int_eq(evbus_renew(one, "k", 3600000, SOON), 1);
+    ck_assert_int_gt(server_command(server, "PTTL evbus:claim:k"), 300000);
+
+    server_command(server, "DEL evbus:claim:k");
+    ck_assert_int_eq(evbus_renew(one, "k", 0, SOON), 0);
+    ck_assert_int_eq(server_command(server, "EXISTS evbus:claim:k"), 0);
+    ck_assert_int_eq(evbus_release(one, "k"), EVBUS_ENOENT);
+    end();
+}
+END_TEST
 
 START_TEST(refusals)
 {
@@ -216,8 +260,8 @@ START_TEST(late_beside_another)
         server_continue(server);
         ck_assert(until(is_done, &result, SOON));
         ck_assert_int_eq(result, 1);
-        ck_assert_int_eq(evbus_claim(one, "behind", 0, SOON), 1);
-        ck_assert_int_eq(evbus_claim(one, "behind", 0, SOON), 1);
+        ck_assert_int_ge(evbus_claim(one, "behind", 0, SOON), 0);
+        ck_assert_int_ge(evbus_claim(one, "behind", 0, SOON), 0);
         ck_assert_int_eq(evbus_claim(two, key, 0, SOON), 0);
         ck_assert_int_eq(evbus_release(one, key), 0);
     }
@@ -825,6 +869,30 @@ static bool has_status(evbus *bus, const char *status, const char *reason)
     return has;
 }
 
+START_TEST(denied_claims_wait_by_default)
+{
+    atomic_int handled = 0;
+    begin();
+    server_command(server, "ACL SETUSER poor on >x allchannels allkeys +@all -set");
+    evbus *poor = server_bus(server, "redis.username", "poor", "redis.password", "x",
+                             "history.enabled", "no", NULL);
+    expect_connected(poor, SOON);
+    claiming(poor, "claim=c", handle_count, &handled);
+    publish_many(poor, 1, 5);
+    struct wait wait = wait_for(SOON);
+    while (!has_status(poor, "degraded", "+get +set +pttl +del"))
+        ck_assert(wait_more(&wait));
+    ck_assert_int_eq(evbus_claim(poor, "k", 0, SOON), EVBUS_EDENIED);
+    ck_assert_int_eq(atomic_load(&handled), 0);
+
+    server_command(server, "ACL SETUSER poor +set");
+    expect_count(&handled, 5, SOON);
+    ck_assert_int_eq(evbus_stat(poor, "claims_won"), 5);
+    bus_end(poor);
+    end();
+}
+END_TEST
+
 START_TEST(refused_claims_degrade_health_until_one_succeeds)
 {
     atomic_int handled = 0;
@@ -925,6 +993,8 @@ int main(int argc, char **argv)
     tcase_add_test(keys_alone, release_compares);
     tcase_add_test(keys_alone, refusals);
     tcase_add_test(keys_alone, late_beside_another);
+    tcase_add_test(keys_alone, one_call_wins_and_losers_keep_its_ttl);
+    tcase_add_test(keys_alone, renew_never_acquires_a_key);
     tcase_add_test(keys_alone, answers_lost);
     tcase_add_test(keys_alone, local_and_remote);
     tcase_add_loop_test(tests, handled_once, 0, 6);
@@ -944,6 +1014,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, late_and_full);
     tcase_add_loop_test(tests, a_bus_without_redis_handles_all, 0, 3);
     tcase_add_loop_test(tests, without_rights, 0, 3);
+    tcase_add_test(tests, denied_claims_wait_by_default);
     tcase_add_loop_test(tests, refused_claims_degrade_health_until_one_succeeds, 0, 3);
     tcase_add_test(tests, durable);
     tcase_add_test(tests, limit);

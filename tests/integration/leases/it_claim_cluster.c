@@ -62,6 +62,12 @@ static void expect_claim(evbus *by, const char *key, int want)
     ck_assert_msg(rc == want, "%s: %d instead of %d (%s)", key, rc, want, evbus_last_error());
 }
 
+static void expect_renewal(const char *key, int want)
+{
+    int rc = evbus_renew(bus, key, TTL, suite_patience(SOON));
+    ck_assert_msg(rc == want, "%s: %d instead of %d (%s)", key, rc, want, evbus_last_error());
+}
+
 static void expect_claim_soon(evbus *by, const char *key)
 {
     struct wait wait = wait_for(SOON);
@@ -122,11 +128,12 @@ static int await_result(atomic_int *result)
 }
 
 /* Scripts wait, but CLUSTER SLOTS and the cluster bus still work. */
-static void claim_on_paused(int node, atomic_int *result)
+static void call_on_paused(int node, atomic_int *result,
+                           int (*call)(evbus *, const char *, int64_t, evbus_done_fn, void *))
 {
     ck_assert_int_ge(server_command(cluster.node[node], "CLIENT PAUSE 100000 WRITE"), 0);
     atomic_store(result, PENDING);
-    ck_assert_int_eq(evbus_claim_async(bus, keys[node], TTL, store_result, result), 0);
+    ck_assert_int_eq(call(bus, keys[node], TTL, store_result, result), 0);
     struct wait wait = wait_for(SOON);
     while (!says(node, "INFO clients", "blocked_clients:1"))
         ck_assert(wait_more(&wait));
@@ -155,12 +162,13 @@ static void check_shared_with_other_clients(int node)
 {
     struct server *master = cluster.node[node];
     const char *key = keys[node];
-    ck_assert_int_eq(evbus_claim(bus, key, 5000, suite_patience(SOON)), 1);
+    ck_assert_int_eq(evbus_claim(bus, key, TTL / 2, suite_patience(SOON)), 1);
     char *owner = server_text(master, "GET lock:%s", key);
     ck_assert_str_eq(owner, evbus_node(bus));
     free(owner);
-    expect_claim(bus, key, 1);
-    ck_assert_int_gt(server_command(master, "PTTL lock:%s", key), 5000);
+    expect_claim(bus, key, 0);
+    expect_renewal(key, 1);
+    ck_assert_int_gt(server_command(master, "PTTL lock:%s", key), TTL / 2);
     ck_assert_int_eq(evbus_release(bus, key), 0);
     expect_gone(node, key);
     ck_assert_int_ge(server_command(master, "SET lock:%s 1 NX EX 300", key), 0);
@@ -193,7 +201,7 @@ static void check_forked_child(void)
     ck_assert_int_eq(waitpid(child, &status, 0), child);
     ck_assert_int_eq(status, 0);
     ck_assert_int_eq(count_clients(0), 1);
-    expect_claim(bus, keys[0], 1);
+    expect_renewal(keys[0], 1);
 }
 
 static void check_each_master(void)
@@ -264,13 +272,13 @@ static void check_order_after_a_redirection(void)
     cluster_move(&cluster, slot_of(keys[1]), 2);
     server_stop(cluster.node[0]);
     ck_assert_int_eq(evbus_release(bus, keys[0]), 0);
-    expect_claim(bus, keys[1], 1);
+    expect_renewal(keys[1], 1);
     ck_assert_int_eq(evbus_claim_async(bus, keys[0], TTL, store_result, &result), 0);
     expect_claim(bus, same_slot, 1);
     ck_assert_int_eq(result, PENDING);
     server_continue(cluster.node[0]);
     ck_assert_int_eq(await_result(&result), 1);
-    expect_claim(bus, same_slot, 1);
+    expect_renewal(same_slot, 1);
     char *owner = server_text(cluster.node[1], "GET lock:%s", keys[0]);
     ck_assert_str_eq(owner, evbus_node(bus));
     free(owner);
@@ -280,8 +288,7 @@ static void check_order_after_a_redirection(void)
 static void check_order_after_a_lost_connection(void)
 {
     atomic_int result;
-    expect_claim(bus, keys[0], 1);
-    claim_on_paused(0, &result);
+    call_on_paused(0, &result, evbus_renew_async);
     ck_assert_int_eq(evbus_release(bus, keys[0]), 0);
     ck_assert_int_ge(server_command(cluster.node[0], "CLIENT KILL TYPE normal"), 1);
     unpause(0);
@@ -313,7 +320,7 @@ START_TEST(survives_the_failover_of_another_master)
     struct wait wait = wait_for(SOON);
     while (!has_key(MASTERS, released))
         ck_assert(wait_more(&wait));
-    claim_on_paused(0, &result);
+    call_on_paused(0, &result, evbus_claim_async);
     server_kill(cluster.node[0]);
     expect_claim(bus, "{hello}", EVBUS_EAWAY);
     ck_assert_int_eq(evbus_release(bus, released), 0);
@@ -333,7 +340,7 @@ static void check_silent_master(void)
                    "lock:", "redis.connect.timeout", "500ms", "redis.ping.timeout", "500ms", NULL);
     expect_claim_soon(bus, keys[0]);
     server_stop(cluster.node[0]);
-    ck_assert_int_eq(evbus_claim(bus, keys[0], 200, suite_patience(SOON)), EVBUS_EAWAY);
+    ck_assert_int_eq(evbus_renew(bus, keys[0], 200, suite_patience(SOON)), EVBUS_EAWAY);
     expect_claim_soon(bus, "{foo}");
     ck_assert_int_eq(evbus_claim(bus, "{hello}silent", TTL, suite_patience(SOON)), EVBUS_EAWAY);
     server_continue(cluster.node[0]);
@@ -347,7 +354,7 @@ START_TEST(pending_calls_end)
     check_silent_master();
     bus_end(bus);
     bus = open_bus("redis.ping.timeout", "60s");
-    claim_on_paused(0, &sent);
+    call_on_paused(0, &sent, evbus_claim_async);
     ck_assert_int_eq(evbus_claim_async(bus, keys[0], TTL, store_result, &queued), 0);
     bus_end(bus);
     ck_assert(sent == EVBUS_ECLOSED && queued == EVBUS_ECLOSED);
@@ -433,7 +440,8 @@ START_TEST(recovers_from_failed_allocations)
         ck_assert_msg(rc == 1 || (failed && (rc == EVBUS_ENOMEM || rc == EVBUS_EAWAY)),
                       "allocation %ld: %d (%s)", n, rc, evbus_last_error());
         ck_assert(rc != 1 || has_key(1, key));
-        expect_claim_soon(bus, key);
+        if (rc != 1)
+            expect_claim_soon(bus, key);
         bus_end(bus);
         ck_assert_msg(n == 0 || failing_live() <= live, "allocation %ld: a leak", n);
     }

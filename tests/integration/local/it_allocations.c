@@ -167,7 +167,8 @@ static int request(void)
 
 static int claim(void)
 {
-    return evbus_claim(bus, "k", 1000, suite_patience(SOON));
+    int rc = evbus_claim(bus, "k", 60000, suite_patience(SOON));
+    return rc == 0 ? evbus_renew(bus, "k", 60000, suite_patience(SOON)) : rc;
 }
 
 static int (*const calls[])(void) = {request, claim};

@@ -618,6 +618,19 @@ extern "C" {
         ttl_ms: i64,
         timeout_ms: c_int,
     ) -> c_int;
+    pub fn evbus_renew_async(
+        bus: *mut evbus,
+        key: *const c_char,
+        ttl_ms: i64,
+        fn_: evbus_done_fn,
+        user: *mut c_void,
+    ) -> c_int;
+    pub fn evbus_renew(
+        bus: *mut evbus,
+        key: *const c_char,
+        ttl_ms: i64,
+        timeout_ms: c_int,
+    ) -> c_int;
     pub fn evbus_release(bus: *mut evbus, key: *const c_char) -> c_int;
 
     // answers from a queue
@@ -636,6 +649,12 @@ extern "C" {
     pub fn evbus_queue_history(queue: *mut evbus_queue, query: *const c_char, tag: i64) -> c_int;
     pub fn evbus_queue_flush(queue: *mut evbus_queue, tag: i64) -> c_int;
     pub fn evbus_queue_claim(
+        queue: *mut evbus_queue,
+        key: *const c_char,
+        ttl_ms: i64,
+        tag: i64,
+    ) -> c_int;
+    pub fn evbus_queue_renew(
         queue: *mut evbus_queue,
         key: *const c_char,
         ttl_ms: i64,

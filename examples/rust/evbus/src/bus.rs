@@ -182,10 +182,17 @@ impl Bus {
         Ok(check(rc)? == 1)
     }
 
-    /// Whether this bus now holds the key.
+    /// Whether this call has won the key. False while it is held, even by this bus.
     pub fn claim(&self, key: &str, ttl: Duration, timeout: Duration) -> Result<bool> {
         let key = c(key)?;
         let held = unsafe { sys::evbus_claim(self.raw(), key.as_ptr(), long_ms(ttl), ms(timeout)) };
+        Ok(check(held)? == 1)
+    }
+
+    /// Makes a claim last for `ttl` from now. False if this bus does not hold the key.
+    pub fn renew(&self, key: &str, ttl: Duration, timeout: Duration) -> Result<bool> {
+        let key = c(key)?;
+        let held = unsafe { sys::evbus_renew(self.raw(), key.as_ptr(), long_ms(ttl), ms(timeout)) };
         Ok(check(held)? == 1)
     }
 

@@ -267,8 +267,14 @@ fn one_bus_holds_a_claim() -> Result<(), Error> {
     let year = Duration::from_secs(360 * 86400);
     assert!(here.claim("report", year, LONG)?);
     assert!(!there.claim("report", year, LONG)?);
+    assert!(!here.claim("report", year, LONG)?);
+    assert!(here.renew("report", year, LONG)?);
+    assert!(!there.renew("report", year, LONG)?);
     here.release("report")?;
-    assert!(soon(|| there.claim("report", LONG, LONG).unwrap()));
+    assert!(soon(|| {
+        there.claim("report", year, LONG).unwrap();
+        there.renew("report", year, LONG).unwrap()
+    }));
     Ok(())
 }
 

@@ -3,8 +3,9 @@
 -- KEYS   the key; or for an event's claim the key of its id, that key's note, with a digest the plain key and
 --        its note, and the key of its id and type
 -- ARGV   "take" (also renews for the full time), "done" or "release", owner, ms; and an event's type
+--        Without an event also "claim", which only takes, and "renew", which only renews.
 -- reply  {1, owner or "" (the key was free before), 0}; or, where nothing was done,
---        {0, owner, ms left} (another owner's) or {2, "done", ms left}
+--        {0, owner, ms left} (another owner's), {0, "", 0} (nothing to renew) or {2, "done", ms left}
 --
 -- For several events' claims, the keys, the arguments and the reply of each follow those of the previous one.
 --
@@ -65,6 +66,8 @@ local function update(key, verb, owner, ms, event_type, id_key, note_key, plain_
     holder, there = plain_key, redis.call('GET', plain_key)
   end
   if there and there ~= owner then return refuse(holder, there) end
+  if verb == 'claim' and there then return 1, there, 0 end
+  if verb == 'renew' and not there then return 0, '', 0 end
 
   if verb == 'release' then
     if of_id == owner then redis.call('DEL', id_key, note_key) end

@@ -124,23 +124,37 @@ static void on_line(int level, const char *line, void *user)
         ck_assert_ptr_nonnull(strstr(line, "+get +set +pttl +del and ~evbus:claim:*"));
 }
 
+static bool has_claim_result(void *unused)
+{
+    (void)unused;
+    return strstr(story, "closed:-12 ") != NULL;
+}
+
+/* Replies come in order, so the event's claim is refused before a later claim of a key. */
+static void await_refusal(char *id)
+{
+    await_call(id);
+    ck_assert_int_eq(evbus_claim_async(bus, "k", 0, on_closed, NULL), 0);
+    ck_assert(run_until(base, has_claim_result, NULL, suite_patience(10000)));
+    expect("closed:-12 ");
+}
+
 START_TEST(told_once_a_connection)
 {
-    char last[] = "t.b ", again[] = "t.c ";
     told = 0;
     ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, on_line, NULL), 0);
     answer_with("-NOPERM this user has no permissions to run the 'eval' command\r\n", 0);
     publish_id("t.a");
     publish_id("t.b");
-    await(last);
+    await_refusal("t.b");
     ck_assert_int_eq(told, 1);
     scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
     await_mode(EVBUS_MODE_DEGRADED);
     await_mode(EVBUS_MODE_HYBRID);
     publish_id("t.c");
-    await(again);
-    run_for(base, 5);
+    await_refusal("t.c");
     ck_assert_int_eq(told, 2);
+    expect("");
 }
 END_TEST
 

@@ -33,7 +33,7 @@ START_TEST(one_at_a_time)
     claim("b", 5000);
     await(last);
     expect("a1 b0 ");
-    snprintf(owner, sizeof owner, "take evbus:claim:a %s 300000", evbus_node(bus));
+    snprintf(owner, sizeof owner, "claim evbus:claim:a %s 300000", evbus_node(bus));
     ck_assert_ptr_nonnull(strstr(all_calls, owner));
     ck_assert_str_eq(value_of("evbus:claim:a"), evbus_node(bus));
     ck_assert_int_eq(evbus_release(bus, "b"), EVBUS_ENOENT);
@@ -83,7 +83,7 @@ END_TEST
 /* The answer that it is won is lost with the connection: it is asked for again, and won. */
 START_TEST(answer_is_lost)
 {
-    char asked[] = "take evbus:claim:a", won[] = "a1 ";
+    char asked[] = "claim evbus:claim:a", won[] = "a1 ";
     answer_with("", 1);
     claim("a", 0);
     await_call(asked);
@@ -98,7 +98,7 @@ END_TEST
 /* It does not come back in time: nobody is told that it is lost. */
 START_TEST(does_not_come_back)
 {
-    char asked[] = "take evbus:claim:a", away[] = "a-4 ";
+    char asked[] = "claim evbus:claim:a", away[] = "a-4 ";
     answer_with("", 1);
     claim("a", 30);
     await_call(asked);
@@ -166,9 +166,42 @@ START_TEST(claimed_before_calm)
 }
 END_TEST
 
+/* Both calls find the bus as the owner. Only the winner sets the time to live. */
+START_TEST(one_call_adopts_a_key_whose_reply_was_lost)
+{
+    char asked[] = "700000", won[] = "a1 ";
+    answer_with("", 2);
+    claim("a", 600000);
+    claim("a", 700000);
+    await_call(asked);
+    set_key("evbus:claim:a", evbus_node(bus));
+    scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
+    await(won);
+    expect("a0 a1 ");
+    ck_assert_msg(!strncmp(last_call, "take ", 5) && strstr(last_call, " 600000"), "%s", last_call);
+}
+END_TEST
+
+/* The first claim is sent before the release, and the second finds the key free. */
+START_TEST(one_call_wins_around_a_release)
+{
+    char won[] = "a1 ", lost[] = "a0 ";
+    claim("a", 0);
+    await(won);
+    story[0] = '\0';
+    claim("a", 0);
+    ck_assert_int_eq(evbus_release(bus, "a"), 0);
+    claim("a", 0);
+    await(won);
+    await(lost);
+    expect("a0 a1 ");
+    ck_assert_str_eq(value_of("evbus:claim:a"), evbus_node(bus));
+}
+END_TEST
+
 START_TEST(bus_is_closed)
 {
-    char asked[] = "take evbus:claim:a", told[] = "a-7 ";
+    char asked[] = "claim evbus:claim:a", told[] = "a-7 ";
     answer_with("", 1);
     claim("a", 0);
     await_call(asked);
@@ -236,7 +269,7 @@ static bool is_set(void *result)
 START_TEST(too_late)
 {
     static _Atomic int result = 99;
-    char asked[] = "take evbus:claim:w", released[] = "release evbus:claim:w";
+    char asked[] = "claim evbus:claim:w", released[] = "release evbus:claim:w";
     pthread_t thread;
     ck_assert_int_eq(evbus_claim(bus, "w", 0, -1), EVBUS_EDEADLK);
     ck_assert_int_eq(evbus_claim(bus, "w", 0, 0), EVBUS_ETIMEDOUT);
@@ -286,6 +319,8 @@ int main(void)
     tcase_add_test(tests, released_later);
     tcase_add_test(tests, released_when_calm);
     tcase_add_test(tests, claimed_before_calm);
+    tcase_add_test(tests, one_call_adopts_a_key_whose_reply_was_lost);
+    tcase_add_test(tests, one_call_wins_around_a_release);
     tcase_add_test(tests, bus_is_closed);
     tcase_add_test(tests, bounded);
     tcase_add_test(tests, too_late);
