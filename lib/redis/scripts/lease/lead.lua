@@ -2,7 +2,7 @@
 --
 -- KEYS   the lease, the channels of the candidates that wait for its end, optionally the hash of witness.lua
 -- ARGV   the caller, "stay" (it holds the lease, as far as it knows), "take", "careful" (takes a lease that was there
---        before, no new one), "look" (takes only a released one) or "leave", lease (ms), how long the key is listed
+--        before, no new one), "look" (takes none) or "leave", lease (ms), how long the key is listed
 --        (ms), the highest token that the caller has seen, its channel, what candidates receive when the holder leaves,
 --        {name of a checkpoint, its new value or "" (unchanged), the times of its polls or "" (unchanged)}...
 -- reply  {1 (STILL_HOLDER) or 2 (NEW_HOLDER), fencing token, how long ago the previous holder renewed it
@@ -29,10 +29,10 @@ local seen_token, my_channel, farewell = tonumber(ARGV[5]), ARGV[6], ARGV[7]
 local abandons = mode == 'abandon'
 if abandons then mode = 'leave' end
 allow_oom(lease)
-local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed', 'skip', 'released', 'polls', 'successor')
+local row = redis.call('HMGET', lease, 'owner', 'until', 'fence', 'renewed', 'skip', 'polls', 'successor')
 local holder, left, stored_token = row[1], tonumber(row[2] or '0') - now, row[3]
 local existed, token, renewed_ago = stored_token, tonumber(stored_token or '0'), now - tonumber(row[4] or now)
-local skip_request, released_token, poll_series, successor = row[5], row[6], row[7], row[8]
+local skip_request, poll_series, successor = row[5], row[6], row[7]
 local OUTCOME, POLICY, SKIP = 1, 4, 5 -- in the reply to a holder
 local STILL_HOLDER, NEW_HOLDER = 1, 2 -- its outcomes
 
@@ -74,7 +74,6 @@ local function hold_or_release()
   if not keeps_token then token = next_token() end
   if mode == 'leave' then
     redis.call('HDEL', lease, 'owner', 'until')
-    redis.call('HSET', lease, 'released', whole(token))
   else
     redis.call('HSET', lease, 'owner', me, 'until', whole(now + length), 'fence', whole(token), 'renewed', whole(now))
   end
@@ -115,8 +114,8 @@ if holder and holder ~= me and left > 0 then
   return wait_as_candidate(holder, mode == 'look' and math.max(left, length) or left)
 end
 if mode == 'leave' and holder ~= me and existed then return {0, '', token, 0} end
-local is_released = existed and (not holder or left <= 0) and released_token == whole(token) -- so no holder can return
-if mode == 'look' and holder ~= me and not is_released then return wait_as_candidate('', length) end
+-- Even a released lease may have a later holder, whose election a rollback has removed.
+if mode == 'look' and holder ~= me then return wait_as_candidate('', length) end
 if mode == 'careful' and (rolled_back or not existed) then return wait_as_candidate('', length) end
 local reply = hold_or_release()
 if abandons then

@@ -161,16 +161,16 @@ START_TEST(standby_that_waits_for_an_absent_holder_is_notified)
 }
 END_TEST
 
-/* The holder has returned and left before the standby reconnects. In the second case, another
- * standby has found that a failover has lost a later term. */
-START_TEST(standby_does_not_wait_for_a_holder_that_has_left)
+/* Redis looks the same if a rollback has removed the election of a later holder. */
+START_TEST(standby_waits_after_an_outage_although_the_holder_has_left)
 {
+    int64_t fence;
     LEASE("a", "take", "0", "");
     LEASE("a", "leave", "0", "");
-    if (_i)
-        ck_assert_int_eq(strncmp(LEASE("c", "look", "9000000000000", ""), "{0  ", 4), 0);
     const char *reply = LEASE("b", "look", "0", "");
-    ck_assert_int_eq(atoi(reply + 1), _i ? EVB_LEASE_OTHERS : EVB_LEASE_GAINED);
+    ck_assert_int_eq(strncmp(reply, "{0  ", 4), 0);
+    ck_assert_str_eq(strrchr(reply, ' '), " 60000}");
+    ck_assert_int_eq(outcome(LEASE("b", "take", "0", ""), &fence), EVB_LEASE_GAINED);
 }
 END_TEST
 
@@ -381,7 +381,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, holder_has_a_whole_lease_after_an_outage);
     tcase_add_test(tests, looks);
     tcase_add_loop_test(tests, standby_that_waits_for_an_absent_holder_is_notified, 0, 2);
-    tcase_add_loop_test(tests, standby_does_not_wait_for_a_holder_that_has_left, 0, 2);
+    tcase_add_test(tests, standby_waits_after_an_outage_although_the_holder_has_left);
     tcase_add_loop_test(tests, poll_times_pass_on_unless_an_older_process_has_led, 0, 2);
     tcase_add_test(tests, flushed);
     tcase_add_loop_test(tests, rollback_raises_the_token, 0, (int)EVB_COUNT(rollbacks));
