@@ -305,7 +305,7 @@ int evbus_last_obstacle(int64_t *id);
  *          quiet: do not log or count the gap of a position that is older than the history
  *  durable=NAME, retries=N|forever
  *          continue where the last subscription with this name stopped; retries, also for leader=:
- *          retry a failed event in place instead of skipping it
+ *          skip a failed event after N retries in place (default: forever)
  *  group=NAME, retries=N, timeout=TIME
  *          each event is handled by one member of the group; after the last retry, it is published
  *          as "<type>.dead"; an event that is not settled within the timeout has failed
@@ -448,7 +448,7 @@ enum {
 };
 int64_t evbus_events_pack(evbus_event *const *events, int count, void *buffer, size_t room);
 
-/* Complete an event of a subscription with group=, retries= or ack=explicit. The first call counts.
+/* Complete an event of a subscription that retries, or has ack=explicit. The first call counts.
  * EVBUS_EINVAL: it is no such event; EVBUS_ENOENT: it was completed or returned before. */
 int evbus_event_attempt(const evbus_event *event); /* 1 for the first delivery */
 /* 0: there is a retry left for the event, or the event was returned; otherwise 1. */

@@ -28,6 +28,7 @@ type handle struct {
 	isAnswered bool
 	isComplete bool
 	isReturned bool
+	isFailed   bool
 }
 
 // own makes the handle release its reference, at the latest when the program has forgotten the event.
@@ -67,13 +68,13 @@ func (h *handle) ack() {
 	}
 }
 
-// leaveToBatch ends the program's chance to complete the event, and reports whether it has returned it.
-func (h *handle) leaveToBatch() bool {
+// leaveToBatch ends the program's chance to complete the event, and reports whether it has returned or failed it.
+func (h *handle) leaveToBatch() (isReturned, isFailed bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.isComplete = true
 	h.releaseIfDone()
-	return h.isReturned
+	return h.isReturned, h.isFailed
 }
 
 // tie makes the outgoing event a follow-up of the handle's event, if that is an unfinished input. h may be nil.
@@ -148,17 +149,21 @@ func (e *Event) Ack() error {
 }
 
 // Nack completes the event as failed. A Group redelivers it after the delay, or after the usual one (setting
-// group.retry.delay) if that is negative, and a Claim tries again. Durable and Leader subscriptions move on.
+// group.retry.delay) if that is negative. A Claim, Durable or Leader subscription tries again.
 // An event of a Group that is forgotten without Ack and Nack has failed, too, when the garbage collector finds it.
 func (e *Event) Nack(delay time.Duration) error {
 	warnOfLongDelay("Nack", delay)
-	return e.complete(func(h *handle) C.int { return C.evbus_event_nack(h.raw, shortMillis(delay)) })
+	return e.complete(func(h *handle) C.int {
+		h.isFailed = true
+		return C.evbus_event_nack(h.raw, shortMillis(delay))
+	})
 }
 
 // Fail is Nack with a reason for the dead letter.
 func (e *Event) Fail(delay time.Duration, reason string) error {
 	warnOfLongDelay("Fail", delay)
 	return e.complete(func(h *handle) C.int {
+		h.isFailed = true
 		return C.evbus_event_fail(h.raw, shortMillis(delay), text(printable(reason)))
 	})
 }

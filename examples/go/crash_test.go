@@ -90,6 +90,21 @@ func TestCloseInAPanicCountsACrashAndFreesTheName(t *testing.T) {
 	equal(t, keepsOwner(t, redis), false)
 }
 
+func TestPanicDoesNotSkipADurableEvent(t *testing.T) {
+	redis := newServer(t)
+	bus := open(t, map[string]string{"redis.url": redis.url(), "group.retry.delay": "1ms"})
+	publishNumbers(t, bus, "news", 2)
+	calls := make(chan string, 3)
+	must(t, bus.Handle(background, "news", func(_ context.Context, event *evbus.Event) error {
+		calls <- string(event.Data)
+		if string(event.Data) == "1" && event.Attempt == 1 {
+			panic("out of range")
+		}
+		return nil
+	}, evbus.Durable("reader"), evbus.From("all")))
+	equal(t, []string{take(t, calls), take(t, calls), take(t, calls)}, []string{"1", "1", "2"})
+}
+
 // A panic's value is formatted after the deferred calls. This one keeps the process alive until its lease has ended.
 type slowPanic struct{ socket string }
 
@@ -104,11 +119,11 @@ func (p slowPanic) Error() string {
 	return "the lease lasts"
 }
 
-func TestPanicOfADurableHandlerCountsACrash(t *testing.T) {
+func TestPanicOfAClaimingDurableHandlerCountsACrash(t *testing.T) {
 	if socket := os.Getenv("CRASH_TEST_SOCKET"); socket != "" {
 		bus := open(t, map[string]string{"redis.path": socket, "lease.ttl": "1h"})
 		must(t, bus.Handle(background, "job", func(context.Context, *evbus.Event) error { panic(slowPanic{socket}) },
-			evbus.Durable("totals"), evbus.From("all")))
+			evbus.Durable("totals"), evbus.Claim("totals"), evbus.From("all")))
 		time.Sleep(3 * patience)
 		return
 	}

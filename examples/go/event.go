@@ -28,7 +28,7 @@ type Event struct {
 	Node     string // the bus that published it; empty for other software
 	Position string // in the history
 	CauseID  string // of the event that caused it, if any
-	Attempt  int    // of a group: 1 for the first delivery
+	Attempt  int    // of a Group, Durable or Leader: 1 for the first delivery
 	Origin   Origin
 	Deadline time.Time // of a request; zero if it has none
 

@@ -23,8 +23,8 @@ import (
 //     pattern is an exact type and, in a Group, no retry follows: see "man 7 evbus_languages".
 //   - An error after ctx has ended, closing has timed out or leadership was lost returns it, so the next
 //     process gets it and no attempt is counted. To count one regardless, call Event.Fail.
-//   - A panic is recovered and counts as an error. With Durable or Leader and without retries, where that
-//     would skip the event, it is not recovered.
+//   - A panic is recovered and counts as an error. With both Durable and Claim, where that could skip
+//     the event, it is not recovered.
 //
 // The handler's context ends with ctx, at the Timeout of a job that is not completed, when a Leader loses its lease
 // or gets a new fencing token, and when the time limit of Close or CloseWithin expires. Until then, closing lets the
@@ -122,7 +122,7 @@ func (c *consumer) handleBatch() int {
 		if c.hasCheckpoint { // now, in case a later handler of the batch never returns
 			h.ack()
 		}
-		if h.leaveToBatch() {
+		if isReturned, isFailed := h.leaveToBatch(); isReturned || isFailed && c.hasCheckpoint { // keeps the order
 			return i + 1
 		}
 	}
@@ -204,7 +204,7 @@ func (c *consumer) call(event *Event) {
 	}
 	var traced func(error)
 	defer func() {
-		if err == errGoexit && c.hasCheckpoint && !c.options.has("retries") { // a panic goes on
+		if err == errGoexit && c.hasCheckpoint && c.options.has("claim") { // a panic goes on
 			if isPanicking() { // an event that is returned after the note would not count
 				_ = same.Return()
 				c.bus.noteCrash()

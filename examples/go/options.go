@@ -22,6 +22,7 @@ func Set(key, value string) Option { return func(o *options) { (*o)[key] = value
 func Group(name string) Option { return Set("group", name) }
 
 // Retries is how often a failed event is retried before a Group gives it up, or a Durable or Leader skips it.
+// Without it, those two retry until the handler succeeds.
 func Retries(n int) Option { return Set("retries", strconv.Itoa(n)) }
 
 // RetryForever makes a Durable or Leader retry a failed event until it succeeds or is rejected.

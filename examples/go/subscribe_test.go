@@ -4,10 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"os"
-	"os/exec"
 	"runtime"
-	"strings"
 	"testing"
 	"time"
 
@@ -263,26 +260,6 @@ func TestPanicAndGoexitFailAJob(t *testing.T) {
 	equal(t, letter.Attrs["dead.reason"], "the handler has ended its goroutine")
 	dropped, err := bus.DropDead(background, letter)
 	equal(t, []any{dropped, err}, []any{true, nil})
-}
-
-func TestPanicDoesNotSkipADurableEvent(t *testing.T) {
-	if url := os.Getenv("TEST_PANICS"); url != "" {
-		bus := open(t, map[string]string{"redis.url": url, "lease.ttl": "1s"})
-		must(t, bus.Handle(background, "news", func(context.Context, *evbus.Event) error { panic("out of range") },
-			evbus.Durable("reader"), evbus.From("all")))
-		time.Sleep(patience)
-		return
-	}
-	redis := newServer(t)
-	bus := redis.open("second")
-	publishNumbers(t, bus, "news", 1)
-	child := exec.Command(os.Args[0], "-test.run="+t.Name())
-	child.Env = append(os.Environ(), "TEST_PANICS="+redis.url())
-	if output, err := child.CombinedOutput(); err == nil || !strings.Contains(string(output), "panic: out of range") {
-		t.Fatalf("%v: %s", err, output)
-	}
-	sub, _ := listen(t, bus, "news", evbus.Durable("reader"), evbus.From("all"))
-	ackNext(t, sub, 1)
 }
 
 func TestChannelKeepsItsBacklogAfterClose(t *testing.T) {

@@ -40,6 +40,7 @@ func run(ctx context.Context, listener net.Listener) error {
 	// Only the leader is called: for each event, and every POLL_INTERVAL.
 	scheduler, err := bus.Consume(ctx, "task.created", scheduleOneCycle,
 		evbus.Leader("coordinator"), evbus.Set("away", "last"),
+		evbus.Retries(0), // the next cycle makes up for a failed one
 		evbus.Set("poll", "yes"), evbus.Set("when", "always"))
 	if err != nil {
 		return err

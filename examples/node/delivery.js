@@ -27,6 +27,7 @@ class Delivery {
   isReplied = false;
   isRefused = false;
   isReturned = false;
+  isFailed = false;
   isPostponed = false;
   /** It ends when the program loses its event. */
   isWatched = false;
@@ -132,6 +133,7 @@ class Delivery {
       check(result);
       this.markCompleted();
       this.isCompletedByProgram = true;
+      this.isFailed = call === C.evbus_event_fail;
       this.#deliveries.countResult(call);
     } finally {
       // Finishing would acknowledge an event whose result was invalid.
@@ -219,7 +221,7 @@ class Deliveries {
 
   /** @param {unknown} call the library's function with which the program has completed an event */
   countResult(call) {
-    const isRetriedInPlace = call === C.evbus_event_fail && this.isRetried && !this.isGroup;
+    const isRetriedInPlace = call === C.evbus_event_fail && this.isReliable && !this.isGroup;
     if (isRetriedInPlace || call === C.evbus_event_return || call === C.evbus_event_postpone) this.repeats++;
   }
 
@@ -285,6 +287,7 @@ class Deliveries {
    */
   fail(delivery, reason) {
     if (delivery.handle !== null) C.evbus_event_fail(delivery.handle, -1, reason);
+    delivery.isFailed = true;
     this.finish(delivery);
   }
 

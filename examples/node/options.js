@@ -59,7 +59,7 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { qu
     isLeader: has('leader'),
     /** The last leader goes on while Redis is unreachable. */
     leadsAlone: options.away === 'last',
-    /** A failed event is redelivered. */
+    /** The program may acknowledge an event early, and must not lose one that a loop has taken. */
     isRetried: has('group', 'claim', 'retries'),
     /** Leaving a loop, or a crash, uses an attempt. With retries: 0, that would skip a durable event. */
     countsDrops: has('group', 'claim') || Number(options.retries ?? 0) !== 0,

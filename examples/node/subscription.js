@@ -269,7 +269,7 @@ class Subscription {
 
   /** @param {Handler} handler */
   async #serve(handler) {
-    const { batch, concurrency, isManual } = this.#options;
+    const { batch, concurrency, isManual, isReliable } = this.#options;
     this.#hasHandler = true;
     watch(this.handle, 1);
     await null; // the handler may use what on() returns
@@ -286,7 +286,7 @@ class Subscription {
         if (call) this.#promises.set(deliveries[i], call);
         if (this.handle === null) this.#watchCalls();
         if (call && batch) await call;
-        if (batch && deliveries[i].isReturned) {
+        if (batch && (deliveries[i].isReturned || (isReliable && deliveries[i].isFailed))) {
           for (const later of deliveries.slice(i + 1)) this.#deliveries.revoke(later); // keeps the order
           break;
         }

@@ -49,7 +49,7 @@ static unsigned sample_counters(evbus_sub *sub, struct evb_sub_samples *samples,
         samples->period_end_ms = now_ms + PERIOD_MS;
     }
     bool is_current = sample_recent(&samples->failures, now.failed, now_ms) ||
-                      (sub->extra->retrier && evb_retrier_has_failing(sub->extra->retrier));
+                      evb_retrier_has_failing(sub->extra->retrier);
     bool is_failing = is_current && (evb_sub_consecutive_failures(sub) >= FAILURES_MIN ||
                                      are_failing(since(now, samples->before[0])));
     bool has_loss = sample_recent(&samples->losses, atomic_load(&sub->dropped), now_ms);

@@ -139,6 +139,14 @@ static void set_limits(struct evb_sub_options *options, const evbus_config *conf
     options->bytes = given_or(options->bytes, limits.bytes);
 }
 
+/* The others have no backlog in which an event could wait, never learn of a failure, or leave
+ * their retries to a claim. */
+static bool can_retry_in_place(const struct evb_sub_options *options, const evbus_queue *queue)
+{
+    return (options->durable || options->leader) && !options->claim &&
+           options->deliver != EVB_DELIVER_INLINE && (!queue || options->ack == EVB_ACK_EXPLICIT);
+}
+
 static void set_defaults(struct evb_sub_options *options, const struct evbus *bus,
                          const evbus_queue *queue)
 {
@@ -148,9 +156,12 @@ static void set_defaults(struct evb_sub_options *options, const struct evbus *bu
     options->full =
         given_or(options->full, fifo ? fifo->full : evb_config_number(config, EVB_CFG_QUEUE_FULL));
     options->may_drop = inherits ? queue->may_drop : options->full != EVB_FULL_LAG;
+    options->has_retries = options->retries >= 0;
     if (options->group)
         options->retries =
             given_or(options->retries, evb_config_number(config, EVB_CFG_GROUP_RETRIES));
+    else if (can_retry_in_place(options, queue))
+        options->retries = given_or(options->retries, INT64_MAX);
     options->ack = given_or(options->ack, EVB_ACK_NEXT);
     options->concurrency = given_or(options->concurrency, 1);
     options->batch = given_or(options->batch, 1);

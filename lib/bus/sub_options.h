@@ -28,7 +28,7 @@ struct evb_sub_options {
     int64_t expired; /* EVB_EXPIRED_*, or -1 */
     int64_t echo, size, bytes, resumable;
     int64_t limit;              /* 0: none */
-    int64_t retries;            /* INT64_MAX: forever; -1: not given, and no group */
+    int64_t retries;            /* INT64_MAX: forever; -1: neither in place nor in a group */
     int64_t ack;                /* EVB_ACK_* */
     int64_t concurrency, batch; /* with ack=explicit */
     int64_t stall_ms;           /* 0: not given */
@@ -40,6 +40,7 @@ struct evb_sub_options {
     int64_t poll_ms;                            /* 0: no poll */
 
     int64_t size_most;          /* how far an adaptive window may raise `size` */
+    bool has_retries;           /* the program has given retries= */
     bool may_drop;              /* the program has chosen a drop policy, here or in the settings */
     bool prefetches;            /* what finds no room stays in Redis, also for its successor */
     struct evb_limits prefetch; /* `size` and `bytes` for such a subscription */
@@ -52,7 +53,7 @@ int evb_sub_options_read(struct evb_sub_options *options, const struct evbus *bu
 /* The same for a subscription of this queue, whose limits are the defaults. */
 int evb_sub_options_read_queued(struct evb_sub_options *options, const evbus_queue *queue,
                                 const char *text);
-/* Whether it is a durable subscription or leader with retries=. */
+/* Whether it is a durable subscription or leader that retries failed events. */
 static inline bool evb_sub_options_retry_in_place(const struct evb_sub_options *options)
 {
     return options->retries >= 0 && !options->group;

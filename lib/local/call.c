@@ -31,7 +31,7 @@ static int call_staged(evbus_sub *sub, evbus_event *event, void *user)
     if (!deferred)
         result.answer = rc == 0 ? EVB_ANSWER_HANDLED : EVB_ANSWER_FAILED;
     if (sub->extra->retry)
-        sub->extra->retry->take_answer(&call, &result);
+        sub->extra->retry->take_answer(&call, rc, &result);
     evb_call_end(&call, &result);
     /* "delivered" counts return values, whatever the outcome of the job. */
     if (sub->source == EVB_SOURCE_GROUP && result.answer != EVB_ANSWER_FAILED)

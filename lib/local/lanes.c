@@ -80,11 +80,11 @@ static bool has_keys(const struct evb_lanes *lanes)
     return lanes->key_of || lanes->attr;
 }
 
-void evb_lanes_ignore_keys(struct evb_lanes *lanes, bool one_by_one)
+void evb_lanes_ignore_keys(struct evb_lanes *lanes)
 {
     evb_free(lanes->attr);
     lanes->attr = NULL;
-    lanes->key_of = one_by_one ? of_all : NULL;
+    lanes->key_of = NULL;
     lanes->is_sequential = true;
 }
 
@@ -381,13 +381,22 @@ static struct evb_lane_item *take_alone(struct evb_lanes *lanes)
     return waits ? lanes->alone : NULL;
 }
 
+/* NULL: there is none, or it is held. A held item is not in `ages`. */
+static struct evb_lane_item *first_ready(const struct evb_lanes *lanes)
+{
+    if (evb_list_empty(&lanes->ready))
+        return NULL;
+    struct evb_lane_item *item = evb_container(lanes->ready.next, struct evb_lane_item, ready);
+    return evb_list_empty(&item->age) ? NULL : item;
+}
+
 struct evb_lane_item *evb_lanes_take(struct evb_lanes *lanes)
 {
     if (lanes->alone)
         return take_alone(lanes);
-    if (evb_list_empty(&lanes->ready))
+    struct evb_lane_item *item = first_ready(lanes);
+    if (!item)
         return NULL;
-    struct evb_lane_item *item = evb_container(lanes->ready.next, struct evb_lane_item, ready);
     evb_list_remove(&item->ready);
     leave(lanes, item);
     return item;
@@ -395,7 +404,7 @@ struct evb_lane_item *evb_lanes_take(struct evb_lanes *lanes)
 
 bool evb_lanes_has_ready(const struct evb_lanes *lanes)
 {
-    return lanes->alone ? lanes->alone_waits : !evb_list_empty(&lanes->ready);
+    return lanes->alone ? lanes->alone_waits : first_ready(lanes) != NULL;
 }
 
 /* No list has the items in flight, so they are counted: all items, less the spare ones. */
@@ -415,9 +424,18 @@ bool evb_lanes_has_earlier(const struct evb_lanes *lanes, uint64_t arrivals)
     return count > 0;
 }
 
+static void insert_ready(struct evb_lanes *lanes, struct evb_lane_item *item)
+{
+    struct evb_node *ready = lanes->ready.next;
+    while (ready != &lanes->ready &&
+           evb_container(ready, struct evb_lane_item, ready)->number < item->number)
+        ready = ready->next;
+    evb_list_insert(ready, &item->ready);
+}
+
 bool evb_lanes_put_back(struct evb_lanes *lanes, struct evb_lane_item *item)
 {
-    struct evb_node *age = lanes->ages.next, *ready = lanes->ready.next;
+    struct evb_node *age = lanes->ages.next;
     if (item == lanes->alone)
         return lanes->alone_waits = true;
     if (!item->last)
@@ -425,11 +443,8 @@ bool evb_lanes_put_back(struct evb_lanes *lanes, struct evb_lane_item *item)
     while (age != &lanes->ages &&
            evb_container(age, struct evb_lane_item, age)->number < item->number)
         age = age->next;
-    while (ready != &lanes->ready &&
-           evb_container(ready, struct evb_lane_item, ready)->number < item->number)
-        ready = ready->next;
     evb_list_insert(age, &item->age);
-    evb_list_insert(ready, &item->ready);
+    insert_ready(lanes, item);
     lanes->count++;
     lanes->bytes += item->event->size;
     return true;
@@ -440,12 +455,15 @@ void evb_lanes_hold(struct evb_lanes *lanes, struct evb_lane_item *item, evbus_e
     item->event = event;
     lanes->count++;
     lanes->bytes += event->size;
+    if (lanes->is_sequential)
+        insert_ready(lanes, item);
 }
 
 void evb_lanes_resume(struct evb_lanes *lanes, struct evb_lane_item *item)
 {
     lanes->count--;
     lanes->bytes -= item->event->size;
+    evb_list_remove(&item->ready);
     evb_lanes_put_back(lanes, item);
 }
 

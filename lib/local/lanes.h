@@ -65,9 +65,8 @@ struct evb_lanes {
 /* `key`: one of EVB_LANE_KEYS; NULL: type. NULL: no memory, or EVBUS_EINVAL with a sentence. */
 struct evb_lanes *evb_lanes_new(const char *key, int64_t max_events, int64_t max_bytes, int full);
 void evb_lanes_free(struct evb_lanes *lanes); /* drops what waits, uncounted; NULL is fine */
-/* Before the first event: all are taken in the order of their arrival. With `one_by_one`, each
- * waits until the previous one is done. */
-void evb_lanes_ignore_keys(struct evb_lanes *lanes, bool one_by_one);
+/* Before the first event: all are taken in the order of their arrival. */
+void evb_lanes_ignore_keys(struct evb_lanes *lanes);
 /* Its key, "" if it lacks that. False: these lanes have no keys. Without lock, as the next one. */
 bool evb_lanes_key_text(const struct evb_lanes *lanes, const evbus_event *event,
                         struct evb_text *text);
@@ -93,7 +92,8 @@ bool evb_lanes_has_earlier(const struct evb_lanes *lanes, uint64_t arrivals);
  * the bounds. Takes its event's reference. False: its key was released, and nothing happened. */
 bool evb_lanes_put_back(struct evb_lanes *lanes, struct evb_lane_item *item);
 /* Instead of evb_lanes_done(): the item keeps its key busy and counts as waiting, but cannot be
- * taken before evb_lanes_resume(). `event`, a reference, replaces its event. */
+ * taken before evb_lanes_resume(). If keys are ignored, nor can any later item. `event`, a
+ * reference, replaces its event. */
 void evb_lanes_hold(struct evb_lanes *lanes, struct evb_lane_item *item, evbus_event *event);
 void evb_lanes_resume(struct evb_lanes *lanes, struct evb_lane_item *item);
 /* Frees the key of an event in flight; `event` is compared, never dereferenced. evb_lanes_done()

@@ -39,11 +39,13 @@ struct attempts {
     /* owned by the thread that calls the handler, or during the backoff by the loop */
     evbus_event *next;          /* ref: the alias for the next attempt; NULL: no retry is planned */
     struct evb_lane_item *item; /* borrowed from the lanes; NULL: deliver=loop */
+    struct evb_input *refused;  /* ref: the input of an excused attempt, until the next; or NULL */
     struct evb_node waiting;
     _Atomic int64_t due_ms; /* atomic, because other threads reach it through `failing` */
     unsigned interruptions; /* the retrier's `interruptions` when the call began */
     bool is_final;          /* the bus is closing, and no successor could get the event */
     bool is_excused;        /* the last failure was for lack of room */
+    bool is_positive;       /* the handler has returned a positive value, which earns no retry */
 
     /* under the lock of `retrier` */
     struct evb_node failing;
@@ -110,6 +112,7 @@ static void gone(struct evb_delivery *delivery)
     if (is_inherited(attempts) || atomic_fetch_sub(&attempts->refs, 1) != 1)
         return;
     stop_failing(attempts);
+    evb_input_unref(attempts->refused);
     evb_free(attempts);
     evb_sub_unref(sub);
 }
@@ -202,6 +205,7 @@ static void begin_call(struct evb_call *call)
     pthread_mutex_lock(&attempts->retrier->lock);
     attempts->is_open = !call->sub->extra->explicit;
     attempts->answer.answer = EVB_ANSWER_NONE;
+    attempts->is_positive = false;
     pthread_mutex_unlock(&attempts->retrier->lock);
 }
 
@@ -211,7 +215,7 @@ static void cancel_call(const struct evb_call *call)
         stop_failing(attempts_of(call->event));
 }
 
-static void take_answer(const struct evb_call *call, struct evb_result *result)
+static void take_answer(const struct evb_call *call, int rc, struct evb_result *result)
 {
     struct attempts *attempts = attempts_of(call->event);
     if (!attempts)
@@ -220,6 +224,8 @@ static void take_answer(const struct evb_call *call, struct evb_result *result)
     attempts->is_open = false;
     if (attempts->answer.answer != EVB_ANSWER_NONE)
         *result = attempts->answer;
+    else /* a handler that ends with `return evbus_publish(...)` would publish for ever */
+        attempts->is_positive = rc > 0 && !attempts->retrier->plan.retries_positive;
     pthread_mutex_unlock(&attempts->retrier->lock);
 }
 
@@ -253,17 +259,6 @@ static void note_failure(struct attempts *attempts, const evbus_event *event, co
                                                        .sub = retrier->sub, .failed = event});
 }
 
-static void report_unretried(const struct evb_call *call)
-{
-    char detail[DETAIL_TEXT];
-    const char *id = evbus_event_id(call->event);
-    snprintf(detail, sizeof detail, "event %.128s; polls and requests are not retried",
-             id ? id : "without an id");
-    evb_drop(call->sub->metrics,
-             &(struct evb_drop){EVB_DROP_SKIPPED, 1, .counted = true, .detail = detail,
-                                .sub = call->sub, .failed = call->event});
-}
-
 static void ignore_follow_ups(struct evb_input *input, bool safe)
 {
     (void)input, (void)safe;
@@ -278,10 +273,11 @@ static int64_t judge_failure(struct attempts *attempts, struct evb_call *call,
     attempts->is_excused = !attempts->is_final && evb_shortage_excuses(input, result);
     if (attempts->is_excused) {
         evb_input_await(input, ignore_follow_ups); /* for flow control */
+        attempts->refused = evb_input_ref(input);
         call->outcome = EVB_ANSWER_NOT_CALLED;
         return NO_ROOM_MS;
     }
-    bool is_retried = has_retry(attempts) && !result->permanent;
+    bool is_retried = has_retry(attempts) && !result->permanent && !attempts->is_positive;
     note_failure(attempts, call->event, result->reason, is_retried);
     if (!is_retried)
         return -1;
@@ -298,8 +294,6 @@ static bool end_call(struct evb_call *call, const struct evb_result *result)
     struct attempts *attempts = attempts_of(call->event);
     bool failed = result->answer == EVB_ANSWER_FAILED;
     bool returned = result->answer == EVB_ANSWER_NOT_CALLED;
-    if (!attempts && failed)
-        report_unretried(call);
     if (!attempts || (returned && call->sub->extra->explicit)) /* explicit.c requeues it */
         return false;
     int64_t delay_ms = -1;
@@ -366,6 +360,8 @@ static void end_backoff(struct attempts *attempts)
     evbus_event *next = attempts->next;
     EVB_ASSERT(next != NULL);
     attempts->next = NULL;
+    evb_input_unref(attempts->refused);
+    attempts->refused = NULL;
     pthread_mutex_lock(&sub->lock);
     if (item) {
         evb_lanes_resume(sub->lanes, item);
@@ -379,6 +375,16 @@ static void end_backoff(struct attempts *attempts)
         evb_loop_post(sub->loop, &sub->backlog->job);
 }
 
+/* The follow-ups of an excused attempt would take the room that the next attempt needs. A due time
+ * of 0, like a `now_ms` of INT64_MAX, ends the backoff regardless. */
+static int64_t update_due_ms(struct attempts *attempts, int64_t now_ms)
+{
+    if (attempts->refused && attempts->due_ms > 0 && now_ms < INT64_MAX &&
+        atomic_load(&attempts->refused->unsafe) > 0)
+        attempts->due_ms = now_ms + NO_ROOM_MS;
+    return attempts->due_ms;
+}
+
 /* Moves the events that are due to `due`, newest first, which the lanes can insert fastest. Returns
  * the time at which the next event is due. */
 static int64_t take_due(struct evb_retrier *retrier, int64_t now_ms, struct evb_node *due)
@@ -388,7 +394,7 @@ static int64_t take_due(struct evb_retrier *retrier, int64_t now_ms, struct evb_
     if (retrier->due_ms <= now_ms) {
         retrier->due_ms = INT64_MAX;
         EVB_LIST_EACH(&retrier->waiting, node) {
-            int64_t due_ms = evb_container(node, struct attempts, waiting)->due_ms;
+            int64_t due_ms = update_due_ms(evb_container(node, struct attempts, waiting), now_ms);
             if (due_ms <= now_ms) {
                 evb_list_remove(node);
                 evb_list_insert(due->next, node);
@@ -518,6 +524,8 @@ void evb_retrier_discard(struct evb_retrier *retrier)
 
 bool evb_retrier_has_failing(struct evb_retrier *retrier)
 {
+    if (!retrier)
+        return false;
     pthread_mutex_lock(&retrier->lock);
     bool any = !evb_list_empty(&retrier->failing);
     pthread_mutex_unlock(&retrier->lock);

@@ -1,8 +1,8 @@
 /*
- * retrier.h - retries in place, for a durable subscription or leader with retries=. A failed event
- * keeps its place in the backlog, so later events of its key wait for it, but it holds no thread.
- * Its stages (call.h) see a call that has not happened. features/lease/backoff.c decides when the
- * wait ends. Any thread, unless noted. Locks: the subscription's, and a leaf of its own.
+ * retrier.h - retries in place, for a durable subscription or leader. A failed event keeps its
+ * place in the backlog, so later events of its key wait for it, but it holds no thread. Its stages
+ * (call.h) see a call that has not happened. features/lease/backoff.c decides when the wait ends.
+ * Any thread, unless noted. Locks: the subscription's, and a leaf of its own.
  */
 #ifndef EVB_RETRIER_H
 #define EVB_RETRIER_H
@@ -14,6 +14,7 @@ struct evb_retry_plan {
     int64_t delay_ms;   /* before the first one */
     int64_t longest_ms; /* where the delay stops doubling */
     bool has_jitter;
+    bool retries_positive; /* also retries after a positive return value of the handler */
 };
 
 struct evb_retrier {
@@ -57,8 +58,8 @@ enum evb_skip_state evb_retrier_skip(struct evb_retrier *retrier, const char *id
 /* Discards the events that wait for a retry, and the rest of the backlog. */
 void evb_retrier_discard(struct evb_retrier *retrier);
 
-bool evb_retrier_has_failing(
-    struct evb_retrier *retrier); /* an event has failed, and is unfinished */
+/* Whether an event has failed, and is unfinished. `retrier` may be NULL. */
+bool evb_retrier_has_failing(struct evb_retrier *retrier);
 /* Describes the oldest event whose failure is more than a passing one. False: there is none. */
 bool evb_retrier_describe_stall(struct evb_retrier *retrier, char *text, size_t room);
 

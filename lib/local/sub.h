@@ -81,8 +81,8 @@ struct evb_retry_hooks { /* retrier.c's side */
     void (*prepare_call)(const struct evb_call *call); /* before the stages begin */
     void (*begin_call)(struct evb_call *call);         /* they have accepted the call */
     void (*cancel_call)(const struct evb_call *call);  /* one has refused it */
-    /* Replaces *result if the handler has completed the event, as with evbus_event_reject(). */
-    void (*take_answer)(const struct evb_call *call, struct evb_result *result);
+    /* The handler has returned `rc`. Replaces *result if it has completed the event itself. */
+    void (*take_answer)(const struct evb_call *call, int rc, struct evb_result *result);
     /* Logs a failure. True: the event will be delivered again. */
     bool (*end_call)(struct evb_call *call, const struct evb_result *result);
     /* Follows each call, with the event's item in the lanes (NULL on the loop). True: the event
@@ -154,6 +154,9 @@ struct evb_sub_backlog { /* EVB_DELIVER_LOOP: what waits. Made by the first even
     /* under lock, and written only on the loop */
     bool is_held;         /* an event waits for a retry; the job is posted again when it is due */
     evbus_event *retried; /* ref: that event once it is due, which comes first; or NULL */
+    /* loop only: a poll that runs while `is_held` */
+    evbus_event *poll; /* ref; NULL: `poll_job` is not posted */
+    struct evb_job poll_job;
 };
 
 struct evbus_sub {

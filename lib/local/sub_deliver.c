@@ -64,7 +64,7 @@ void evb_sub_report_failure(evbus_sub *sub, const evbus_event *event, const char
                                                                   : EVB_DROP_HANDLER_FAILED;
     evb_sub_count_failure(sub);
     /* retrier.c logs its own, and a consumer that gave no reason would learn nothing new. */
-    if (sub->extra->retry || (sub->queue && !(reason && reason[0])))
+    if ((sub->extra->retry && event->delivery) || (sub->queue && !(reason && reason[0])))
         evb_count(sub->metrics, EVB_COUNT_failed, 1);
     else
         evb_drop(sub->metrics,
@@ -359,6 +359,34 @@ static int backlog_append(evbus_sub *sub, evbus_event *event)
     return dropped;
 }
 
+static void run_poll_job(struct evb_job *job)
+{
+    struct evb_sub_backlog *backlog = evb_container(job, struct evb_sub_backlog, poll_job);
+    evbus_sub *sub = backlog->sub;
+    struct evb_thread *thread = evb_thread_self();
+    if (thread) {
+        sub_call(sub, backlog->poll, thread);
+        evb_sub_flush_count(sub->metrics, thread);
+    }
+    evbus_event_unref(backlog->poll);
+    backlog->poll = NULL;
+    evb_sub_unref(sub);
+}
+
+/* The handler is idle while the backlog waits for a retry. On the loop; unlocks. */
+static bool push_poll_ahead(evbus_sub *sub, evbus_event *event)
+{
+    struct evb_sub_backlog *backlog = sub->backlog;
+    if (!backlog->is_held || backlog->poll || !evb_flow_allows(sub->extra->flow, 0))
+        return refuse(sub, event, false);
+    pthread_mutex_unlock(&sub->lock);
+    backlog->poll = event;
+    backlog->poll_job.run = run_poll_job;
+    evb_sub_ref(sub); /* the job's */
+    evb_loop_post(sub->loop, &backlog->poll_job);
+    return true;
+}
+
 /* As evb_sub_put(). */
 static bool push(evbus_sub *sub, evbus_event *event, unsigned how)
 {
@@ -366,7 +394,7 @@ static bool push(evbus_sub *sub, evbus_event *event, unsigned how)
     bool edge = false, fits = size <= sub->max_bytes;
     pthread_mutex_lock(&sub->lock);
     if (how & EVB_WHEN_IDLE && sub->scheduled)
-        return refuse(sub, event, false);
+        return push_poll_ahead(sub, event);
     if (how & EVB_MAY_LAG && !has_room(sub, event, how, &edge))
         return refuse(sub, event, edge);
     int dropped = evb_sub_admits(sub, how) ? backlog_append(sub, event) : backlog_push(sub, event);
@@ -816,11 +844,39 @@ void evb_sub_held_less(evbus_sub *sub)
 static bool may_call_now(evbus_sub *sub, const evbus_event *event, unsigned how,
                          const struct evb_thread *thread)
 {
-    if (!(how & EVB_FROM_REDIS) || thread->callbacks || sub->hold || sub->extra->retry ||
+    if (!(how & EVB_FROM_REDIS) || thread->callbacks || sub->hold ||
         (event->size <= sub->max_bytes &&
          (evb_loop_is_late(sub->loop) || !evb_flow_allows(sub->extra->flow, 0))))
         return false;
     return !atomic_load_explicit(&sub->scheduled, memory_order_acquire);
+}
+
+/* Runs the backlog's job at once with this event, so that a failure can hold the backlog. False:
+ * the job is posted already, or there is no memory. */
+static EVB_NOINLINE bool call_with_retries(evbus_sub *sub, evbus_event *event)
+{
+    evbus_event *own = sub->extra->retry->wrap(sub, evbus_event_ref(event));
+    pthread_mutex_lock(&sub->lock);
+    if (!own || sub->scheduled || !evb_sub_backlog(sub))
+        return refuse(sub, own, false);
+    sub->scheduled = true;
+    sub->backlog->retried = own;
+    pthread_mutex_unlock(&sub->lock);
+    evb_sub_ref(sub); /* the job's */
+    evb_sub_run_job(&sub->backlog->job);
+    return true;
+}
+
+/* With deliver=loop. False: the event has to wait. */
+static inline bool call_now(evbus_sub *sub, evbus_event *event, unsigned how,
+                            struct evb_thread *thread)
+{
+    if (!may_call_now(sub, event, how, thread))
+        return false;
+    if (sub->extra->retry)
+        return call_with_retries(sub, event);
+    sub_call(sub, event, thread);
+    return true;
 }
 
 /* True: the event's reference was given, and is kept. */
@@ -839,10 +895,8 @@ static bool queue_up(evbus_sub *sub, evbus_event *event, unsigned how)
 static EVB_NOINLINE bool deliver_on(evbus_sub *sub, evbus_event *event, unsigned how,
                                     struct evb_thread *thread)
 {
-    if (sub->deliver == EVB_DELIVER_LOOP && may_call_now(sub, event, how, thread)) {
-        sub_call(sub, event, thread);
+    if (sub->deliver == EVB_DELIVER_LOOP && call_now(sub, event, how, thread))
         return false;
-    }
     if (how & EVB_GIVEN) /* the last subscriber takes the event, which may be freed at once */
         thread->handling = thread->handling->outer;
     return queue_up(sub, event, how);
@@ -899,11 +953,12 @@ bool evb_sub_offer(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_
     bool has_backlog = sub->deliver == EVB_DELIVER_LOOP || sub->deliver == EVB_DELIVER_WORKERS;
     if (!has_backlog && sub->source == EVB_SOURCE_HISTORY && !takes_inputs(sub))
         return false;
-    if (sub->deliver == EVB_DELIVER_INLINE ||
-        (sub->deliver == EVB_DELIVER_LOOP && may_call_now(sub, event, how, thread))) {
+    if (sub->deliver == EVB_DELIVER_INLINE) {
         sub_call(sub, event, thread);
         return true;
     }
+    if (sub->deliver == EVB_DELIVER_LOOP && call_now(sub, event, how, thread))
+        return true;
     bool taken = evb_sub_put(sub, evbus_event_ref(event), (how & ~EVB_GIVEN) | EVB_MAY_LAG);
     if (taken && sub->extra->handled && event->size > evb_sub_max_bytes(sub) &&
         atomic_load(&sub->state) == EVB_SUB_LIVE) /* it was dropped, and would never fit */

@@ -351,7 +351,7 @@ class Event:
 
     @property
     def attempt(self) -> int:
-        """With group or retries: how often the event was delivered, this time included."""
+        """Where failed events are retried: how often the event was delivered, this time included."""
         return int(self._fields()["attempt"])
 
     @property
@@ -414,7 +414,7 @@ class Event:
         self._completed = True
 
     def nack(self, delay: Optional[Seconds] = None, reason: Optional[Reason] = None) -> None:
-        """Report a failure. With group or retries, it is redelivered after `delay` seconds or the usual time."""
+        """Report a failure. Where it is retried, that happens after `delay` seconds or the usual time."""
         api.evbus_event_fail(
             self.handle, -1 if delay is None else as_redelivery_ms(delay), as_reason("reason", reason)
         )

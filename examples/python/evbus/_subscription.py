@@ -261,7 +261,10 @@ class Events(Subscription):
         return _AsyncLoop(self)
 
     async def feed(self, handler: Callable[[Event], Awaitable[object]]) -> None:
-        """Call a coroutine function with each event, one after the other. Bus.subscribe() does more."""
+        """Call a coroutine function with each event, one after the other. Bus.subscribe() does more.
+
+        With durable alone, an event whose call raises is skipped, because such a subscription takes no results.
+        """
         check_callable("handler", handler)
 
         async def call(event: Event) -> None:

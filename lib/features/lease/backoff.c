@@ -1,5 +1,5 @@
 /*
- * backoff.c - the timers of durable subscriptions and leaders with retries= (local/retrier.h), and
+ * backoff.c - the timers of durable subscriptions and leaders that retry (local/retrier.h), and
  * what closing does with an event that waits for a retry. Loop only, except attaching.
  */
 #include "base/alloc.h"
@@ -12,7 +12,7 @@
 
 /* A successor repeats the events that were handled beyond the checkpoint. */
 enum { LEAD_MAX = 10000 };
-/* With retries=forever, the delay must leave most of history.ttl for the outage itself. */
+/* With endless retries, the delay must leave most of history.ttl for the outage itself. */
 enum { FOREVER_DELAY_MS = 30000, FOREVER_ATTEMPTS_PER_TTL = 10 };
 
 struct backoff {
@@ -78,13 +78,16 @@ static bool close_backoffs(struct evbus *bus, enum evb_close_phase phase)
     return phase != EVB_CLOSE_CALLS || !any;
 }
 
-static struct evb_retry_plan plan_retries(const struct evbus *bus, int64_t retries)
+static struct evb_retry_plan plan_retries(const struct evbus *bus,
+                                          const struct evb_sub_options *options)
 {
+    int64_t retries = options->retries;
     int64_t first_ms = evb_config_number(bus->config, EVB_CFG_GROUP_RETRY_DELAY);
     int64_t ms = evb_config_number(bus->config, EVB_CFG_HISTORY_TTL) / FOREVER_ATTEMPTS_PER_TTL;
     ms = evb_max(evb_min(ms, FOREVER_DELAY_MS), first_ms);
     return (struct evb_retry_plan){retries, first_ms, retries == INT64_MAX ? ms : INT64_MAX,
-                                   evb_config_number(bus->config, EVB_CFG_GROUP_RETRY_JITTER)};
+                                   evb_config_number(bus->config, EVB_CFG_GROUP_RETRY_JITTER),
+                                   options->has_retries};
 }
 
 static void warn_of_long_schedule(const struct evb_retrier *retrier)
@@ -115,7 +118,7 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     struct backoff *backoff = evb_calloc(1, sizeof *backoff);
     if (!backoff)
         return evb_fail_memory();
-    evb_retrier_init(&backoff->retrier, sub, &bus->log, plan_retries(bus, options->retries));
+    evb_retrier_init(&backoff->retrier, sub, &bus->log, plan_retries(bus, options));
     if (sub->source == EVB_SOURCE_HISTORY)
         evb_replay_of(sub)->progress.lead_most = LEAD_MAX;
     return evb_timer_init(&backoff->timer, &bus->loop, look_at, backoff);

@@ -2,7 +2,7 @@
  * durable.c - a subscription that resumes after a restart. Redis keeps its checkpoint under its
  * name, for one lease holder at a time. Loop only, except attaching and waiting.
  *
- * With retries=, an event can stay in the backlog for longer than the lease lasts. Each delivery
+ * With retries, an event can stay in the backlog for longer than the lease lasts. Each delivery
  * then belongs to a term, as with leaders, and events of an earlier term are read again instead.
  */
 #include "base/alloc.h"
@@ -161,7 +161,7 @@ static int64_t lease_ms(const struct evb_durable *durable)
     return evb_config_number(bus_of(durable)->config, EVB_CFG_LEASE_TTL) + evb_ahead_next_skip_ms();
 }
 
-/* With retries=: events that have not started are read again when the lease is confirmed. */
+/* With retries: events that have not started are read again when the lease is confirmed. */
 static void end_term(struct evb_durable *durable)
 {
     struct evb_retrier *retrier = durable->sub->extra->retrier;

@@ -474,7 +474,7 @@ static enum verdict place(struct evb_progress *progress, const evbus_event *even
 /* Whether `more` further events would exceed `lead_most`. */
 static bool exceeds_lead(struct evb_progress *progress, uint64_t more)
 {
-    if (!progress->lead_most)
+    if (!progress->lead_most || !progress->hooks->is_retrying(progress))
         return false;
     pthread_mutex_lock(&progress->lock);
     bool exceeds = !evb_list_empty(&progress->placed) &&

@@ -60,6 +60,7 @@ struct evb_progress_hooks {
     void (*stop_reading)(struct evb_progress *progress); /* before the cursor changes */
     /* Has the subscription been offered every event up to the bus's cursor? Called while live. */
     bool (*has_bus_events)(struct evb_progress *progress);
+    bool (*is_retrying)(struct evb_progress *progress); /* `lead_most` applies only then */
 };
 
 struct evb_progress {

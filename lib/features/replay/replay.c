@@ -22,6 +22,7 @@
 #include "features/replay/replay_resumable.h"
 #include "features/replay/start.h"
 #include "local/follow_up.h"
+#include "local/retrier.h"
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -146,14 +147,15 @@ static bool is_recalled(evbus_event *event, void *progress)
 }
 
 /* A redelivered input goes before the prefetch, because a successor would repeat every event that
- * overtakes it. One that may never find room goes last, so that it does not block the others. With
- * retries=, the backlog also has events whose attempts must not be forgotten. */
+ * overtakes it. One that may never find room goes last, so that it does not block the others. Nor
+ * does it go before a failing event, whose attempts must not be forgotten. */
 static bool goes_first(const struct evb_replay *replay, const struct evb_input *input)
 {
     const evbus_sub *sub = replay->sub;
     bool may_block = atomic_load(&sub->extra->flow->is_stuck) || input->run.is_oversized ||
                      input->run.shortages >= SHORTAGES_IN_FRONT;
-    return evb_progress_has_checkpoint(&replay->progress) && !sub->extra->retrier &&
+    return evb_progress_has_checkpoint(&replay->progress) &&
+           !evb_retrier_has_failing(sub->extra->retrier) &&
            (!may_block || evb_bus_is_draining(bus_of(replay)));
 }
 
@@ -367,7 +369,13 @@ static bool has_bus_events(struct evb_progress *progress)
            replay->gaps == evb_replay_recovery(replay)->gaps;
 }
 
-static const struct evb_progress_hooks progress_hooks = {stop_reading, has_bus_events};
+static bool is_retrying(struct evb_progress *progress)
+{
+    const struct evb_replay *replay = evb_container(progress, struct evb_replay, progress);
+    return evb_retrier_has_failing(replay->sub->extra->retrier);
+}
+
+static const struct evb_progress_hooks progress_hooks = {stop_reading, has_bus_events, is_retrying};
 
 /* ---- advancing the state ---- */
 

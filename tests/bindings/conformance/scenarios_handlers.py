@@ -28,9 +28,9 @@ def new_group_retries_a_job_from_the_past(run: Run) -> None:
 
 
 @scenario("failure")
-def failed_durable_event_is_completed_and_reported(run: Run) -> None:
+def durable_event_without_retries_is_completed_and_reported(run: Run) -> None:
     subject, peer = run.subject(), run.peer()
-    subject.subscribe("s", "task", "durable=d", "from=all")
+    subject.subscribe("s", "task", "durable=d", "from=all", "retries=0")
     peer.publish("task", ["good"])
     peer.publish("task", ["bad"], "@do=fail")
     until(lambda: subject.stat("s", "failed") == 1, "the failure to be counted")
@@ -184,11 +184,11 @@ def durable_event_is_retried_in_place_then_skipped(run: Run) -> None:
 
 
 @scenario("failure")
-def event_that_is_retried_forever_is_left_to_the_successor(run: Run) -> None:
+def failed_durable_event_is_retried_and_left_to_the_successor(run: Run) -> None:
     subject, peer = run.subject(), run.peer()
-    subject.subscribe("s", "task", "durable=d", "from=all", "retries=forever")
     peer.publish("task", ["bad"], "@do=fail")
     peer.publish("task", ["good"])
+    subject.subscribe("s", "task", "durable=d", "from=all")  # a binding may take both in one batch
     subject.started("s", 3)
     subject.close()
     same(set(subject.started("s")), {"bad"}, "started")

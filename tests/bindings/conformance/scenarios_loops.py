@@ -23,7 +23,6 @@ def loop_retries_a_durable_event_in_place(run: Run) -> None:
     peer.publish("task", ["bad"], "@do=fail")
     peer.publish("task", ["good"])
     for sub, options, calls in (
-        ("none", (), [("bad", 1), ("good", 1)]),
         ("two", ("retries=2",), [("bad", 1), ("bad", 2), ("bad", 3), ("good", 1)]),
         ("forever", ("retries=forever",), [("bad", 1), ("bad", 2), ("bad", 3), ("bad", 4)]),
     ):

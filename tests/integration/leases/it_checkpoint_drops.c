@@ -17,8 +17,6 @@ static const struct kind {
     {"durable=p", true},
     {"durable=p ack=explicit", true},
     {"leader=p ack=explicit retries=3", true},
-    {"durable=p retries=3", false},
-    {"leader=p retries=3", false},
     {"durable=p deliver=workers", false},
     {"leader=p deliver=workers", false},
     {"durable=p claim=c", false},

@@ -1,4 +1,4 @@
-/* it_retries.c - durable subscriptions and leaders with retries=. */
+/* it_retries.c - durable subscriptions and leaders that retry failed events. */
 #include "base/clock.h"
 #include "bus/feature.h"
 #include "harness/bus.h"
@@ -182,11 +182,11 @@ static void redeploy_during_failure(const struct kind *kind)
 {
     struct process old, new;
     failing_number = 3;
-    start(&old, kind, "retries=forever", "1h");
+    start(&old, kind, "", "1h");
     publish(1, 20, "a");
     ck_assert(until(names_event_3, old.bus, SOON));
     must_confirm(old.sub);
-    start(&new, kind, "retries=forever", "1ms");
+    start(&new, kind, "", "1ms");
     stop(&old);
     ck_assert_int_eq(old.calls, 3);
     publish(21, 40, "a");
@@ -266,6 +266,29 @@ static int fail_at_number(evbus_event *event)
     return fails ? -1 : 0;
 }
 
+/* Like a handler that ends with `return evbus_publish(...)`. */
+static int return_positive(evbus_event *event)
+{
+    project(event);
+    return evbus_event_attempt(event) == 1 ? 2 : 0;
+}
+
+START_TEST(positive_result_is_retried_only_with_the_option)
+{
+    struct process process;
+    bool has_option = _i % 2;
+    begin();
+    work = return_positive;
+    start(&process, &kinds[_i / 2], has_option ? "retries=forever" : "", "1ms");
+    publish(1, 3, "a");
+    expect_count(&process.calls, has_option ? 6 : 3, SOON);
+    stop(&process);
+    ck_assert_int_eq(written, 3);
+    ck_assert_int_eq(duplicates, has_option ? 3 : 0);
+    end();
+}
+END_TEST
+
 static int fail_first_attempt(evbus_event *event)
 {
     if (evbus_event_attempt(event) == 1 && number_of(event) == 1)
@@ -291,9 +314,13 @@ static const struct {
     const char *retries, *first_delay, *history_ttl;
     int chosen_ms, delay_s, warnings; /* after the eleventh failure */
 } schedules[] = {
-    {"retries=forever", "1s", "1h", -1, 30, 0},  {"retries=forever", "1s", "200s", -1, 20, 0},
-    {"retries=forever", "5m", "1h", -1, 300, 0}, {"retries=forever", "1s", "1h", 90000, 90, 0},
-    {"retries=11", "1s", "1h", -1, 1024, 0},     {"retries=12", "1s", "1h", -1, 1024, 1},
+    {"retries=forever", "1s", "1h", -1, 30, 0},
+    {"retries=forever", "1s", "200s", -1, 20, 0},
+    {"retries=forever", "5m", "1h", -1, 300, 0},
+    {"retries=forever", "1s", "1h", 90000, 90, 0},
+    {"retries=11", "1s", "1h", -1, 1024, 0},
+    {"retries=12", "1s", "1h", -1, 1024, 1},
+    {"", "1s", "1h", -1, 30, 0},
 };
 static int chosen_ms;
 
@@ -441,6 +468,116 @@ START_TEST(polls_and_requests_are_not_retried)
 }
 END_TEST
 
+static atomic_int polls;
+
+static int count_polls(evbus_event *event)
+{
+    if (strcmp(evbus_event_type(event), "evbus.poll") != 0)
+        return project(event);
+    polls += failures > 0;
+    return 0;
+}
+
+START_TEST(polls_continue_while_an_event_waits_for_a_retry)
+{
+    struct process process;
+    begin();
+    work = count_polls;
+    failing_number = 3;
+    start(&process, &kinds[_i], "poll=10ms when=always", "1h");
+    publish(1, 5, "a");
+    expect_count(&polls, 3, SOON);
+    stop(&process);
+    ck_assert_int_eq(failures, 1);
+    ck_assert_int_eq(written, 2);
+    end();
+}
+END_TEST
+
+/* ---- what the default retries leave as it is ---- */
+
+static atomic_int skip_result;
+
+static void on_skipped(int result, void *unused)
+{
+    (void)unused;
+    skip_result = result;
+}
+
+static bool has_queued_ten(void *sub)
+{
+    return evbus_sub_stat(sub, "queued") == 10;
+}
+
+START_TEST(batch_stays_whole_and_later_events_wait_for_its_retry)
+{
+    evbus_event *events[4];
+    int64_t tags[4];
+    struct process process = {0};
+    begin();
+    evbus *bus = open_bus("1h", "30s");
+    evbus_set_log(bus, EVBUS_LOG_WARNING, on_log, &process);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub =
+        evbus_queue_subscribe(queue, "row", "durable=p from=all ack=explicit batch=4", 0);
+    publish(1, 10, "a");
+    ck_assert(until(has_queued_ten, sub, SOON));
+    ck_assert_int_eq(evbus_queue_next_many(queue, SOON, events, tags, 4), 4);
+    must(evbus_event_fail(events[1], -1, "no database") == 0);
+    must(evbus_event_return(events[2]) == 0 && evbus_event_return(events[3]) == 0);
+    evbus_events_finish(events, 4);
+    ck_assert_int_eq(evbus_queue_next_many(queue, 0, events, tags, 4), 0);
+
+    must(evbus_durable_skip_async(publisher, "p", "2", -1, on_skipped, NULL) == 0);
+    EXPECT_SOON((evb_bus_progress(bus), evbus_queue_next_many(queue, 0, events, tags, 4) == 4));
+    for (int i = 0; i < 4; i++)
+        ck_assert_int_eq(number_of(events[i]), 3 + i);
+    evbus_events_finish(events, 4);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+    end();
+}
+END_TEST
+
+START_TEST(slow_event_does_not_limit_other_keys)
+{
+    enum { EVENTS = 10500 };
+    evbus_event *slow, *event;
+    begin();
+    evbus *bus = open_bus("1h", "1h");
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    evbus_sub *sub = evbus_queue_subscribe(
+        queue, "row", "durable=p from=all ack=explicit concurrency=2 key=none", 0);
+    publish(1, EVENTS, "a");
+    ck_assert_int_eq(evbus_queue_next(queue, SOON, &slow, NULL), 1);
+    for (int i = 1; i < EVENTS; i++) {
+        must(evbus_queue_next(queue, SOON, &event, NULL) == 1);
+        evbus_events_finish(&event, 1);
+    }
+    evbus_events_finish(&slow, 1);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    bus_end(bus);
+    end();
+}
+END_TEST
+
+START_TEST(event_too_large_for_the_backlog_is_handled_and_retried)
+{
+    struct process process;
+    begin();
+    failing_number = 1;
+    start(&process, kinds, "bytes=1", "1ms");
+    publish(1, 1, "a");
+    expect_count(&failures, 2, SOON);
+    failing_number = 0;
+    expect_count(&written, 1, SOON);
+    stop(&process);
+    end();
+}
+END_TEST
+
 /* ---- the end of the lease and of the subscription ---- */
 
 static atomic_int blocked, released;
@@ -571,14 +708,6 @@ START_TEST(unstored_event_gets_a_last_attempt_at_close)
 END_TEST
 
 /* ---- skipping on request ---- */
-
-static atomic_int skip_result;
-
-static void on_skipped(int result, void *unused)
-{
-    (void)unused;
-    skip_result = result;
-}
 
 /* The holder reads a request when it renews its lease, so this brings that forward. */
 static bool has_skip_result(void *holder)
@@ -759,6 +888,11 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "no_room", lack_of_room_uses_no_retry, 120, KINDS);
     suite_add_loop(suite, "lead", other_keys_continue_for_a_bounded_number_of_events, 120, 2);
     suite_add_loop(suite, "not_retried", polls_and_requests_are_not_retried, 120, 2);
+    suite_add_loop(suite, "positive", positive_result_is_retried_only_with_the_option, 120, 8);
+    suite_add_loop(suite, "polls", polls_continue_while_an_event_waits_for_a_retry, 120, 4);
+    suite_add(suite, "batch", batch_stays_whole_and_later_events_wait_for_its_retry, 120);
+    suite_add(suite, "slow_key", slow_event_does_not_limit_other_keys, 120);
+    suite_add(suite, "large", event_too_large_for_the_backlog_is_handled_and_retried, 120);
     suite_add_loop(suite, "takeover", former_holder_does_not_retry, 120, KINDS);
     suite_add_loop(suite, "expiry", holder_resumes_in_order_after_its_lease_has_expired, 120,
                    KINDS);

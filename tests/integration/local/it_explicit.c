@@ -243,7 +243,7 @@ START_TEST(checkpoint_stops_at_the_first_event_in_flight)
     publish(1, 3);
     evbus_event *first = take(&one, 1), *second = take(&one, 2);
     must_ack(take(&one, 3));
-    ck_assert_int_eq(evbus_event_fail(first, -1, "no"), 0);
+    ck_assert_int_eq(evbus_event_reject(first, "no"), 0);
     evbus_event_unref(first);
     evbus_close(one.bus, 0);
     give_back(second);

@@ -441,7 +441,7 @@ START_TEST(job_warns_when_it_keeps_failing_or_has_no_retry)
 END_TEST
 
 static const char *const fates[][2] = {{"", "it is skipped"},
-                                       {"durable=d", "it is skipped"},
+                                       {"durable=d retries=0", "no retry follows"},
                                        {"claim=c", "can claim it again"},
                                        {"group=g", "a retry was scheduled"}};
 

@@ -33,7 +33,7 @@ static const char *const workers[] = {
     "leader=l deliver=workers",
     "leader=l ack=explicit",
     "group=g retries=0 ack=call",
-    "durable=d deliver=inline", /* last: without a backlog, no other input can go first */
+    "durable=d deliver=inline",
 };
 enum { KINDS = 4, WORKERS = sizeof workers / sizeof *workers };
 
@@ -390,15 +390,19 @@ static int fail_the_first_input(evbus_event *input)
     return number_of(input) == 0 ? -1 : 0;
 }
 
+/* The workers whose other inputs can pass one that fails. */
+static const int overtaking[] = {0, 1, 4, 5, 6, 7, 8, 12};
+
 /* The receiver stays full. The other inputs show that the handler does not depend on it. */
 START_TEST(optional_receiver_does_not_stop_the_subscription)
 {
+    const char *options = workers[overtaking[_i]];
     work = fail_the_first_input;
-    start(workers[_i], open_with_backlog());
+    start(options, open_with_backlog());
     ck_assert_int_ge(publish_some(NULL, ROOM), 0);
     send_inputs(0, INPUTS);
     expect_count(&done, INPUTS - 1, SOON);
-    if (strstr(workers[_i], "group="))
+    if (strstr(options, "group="))
         EXPECT_SOON(evbus_stat(bus, "group_dead") == 1);
     stop();
 }
@@ -936,7 +940,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "ignored", handler_that_ignores_the_refusal_is_not_paused, 60, KINDS);
     suite_add(suite, "poison", job_that_fails_for_its_own_reason_is_still_buried, 60);
     suite_add_loop(suite, "optional", optional_receiver_does_not_stop_the_subscription, 60,
-                   WORKERS - 1);
+                   EVB_COUNT(overtaking));
     suite_add_loop(suite, "once", one_ignored_refusal_does_not_make_the_output_optional, 60, KINDS);
     suite_add(suite, "burst", burst_of_another_publisher_costs_no_input, 60);
     suite_add(suite, "pull", pull_of_several_jobs_gets_smaller, 60);

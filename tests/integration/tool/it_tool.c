@@ -818,9 +818,9 @@ START_TEST(durable_subscription_retries_in_place)
 {
     make_backlog("--durable=d", "x.*", "1\n2\n");
     setenv("EVBUS_GROUP_RETRY_DELAY", "1ms", 1);
-    expect_end(start(NULL, "sub", "--durable=d", "--retries=forever", "-C3", "--exec",
-                     "echo failing; exit 3", "x.*", NULL),
-               1, "failing\nfailing\nfailing\n", "status 3");
+    expect_end(
+        start(NULL, "sub", "--durable=d", "-C3", "--exec", "echo failing; exit 3", "x.*", NULL), 1,
+        "failing\nfailing\nfailing\n", "status 3");
     expect_end(start(NULL, "sub", "--durable=d", "-C2", "--format=%d", "x.*", NULL), 0, "1\n2\n",
                "");
 }

@@ -335,7 +335,7 @@ static void heartbeat(void)
 
 static void start_process(void)
 {
-    static const struct evb_progress_hooks hooks = {stop_reading, has_bus_events};
+    static const struct evb_progress_hooks hooks = {stop_reading, has_bus_events, NULL};
     static const enum evb_progress_state states[] = {EVB_PROGRESS_LIVE, EVB_PROGRESS_SEEKING,
                                                      EVB_PROGRESS_PAUSED, EVB_PROGRESS_PAUSED};
     evb_progress_init(&w.progress, states[w.kind], &w.bus_cursor, &hooks);
