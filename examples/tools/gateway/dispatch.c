@@ -45,6 +45,12 @@ static void refuse_access(struct request *request, int status)
     request_refuse(request, status, "%s", pass->refusal);
 }
 
+/* An action can delete jobs, and without tokens, a proxy's users look like local programs. */
+static bool is_closed_action(const struct request *request, const struct route *route)
+{
+    return route->method == METHOD_POST && route->scope == SCOPE_ADMIN && !request->gateway->tokens;
+}
+
 /* A preflight has no token. From an allowed origin it succeeds for any path, so that the page can
  * read the error of the request that follows. */
 static void admit(struct request *request, const char *path)
@@ -71,6 +77,10 @@ static void admit(struct request *request, const char *path)
         refuse_method(request, route);
     else if (status != 0)
         refuse_access(request, status);
+    else if (is_closed_action(request, route))
+        request_refuse(request, 403,
+                       "the fleet's actions need a token with the scope \"admin\": start the "
+                       "gateway with --tokens, or use the evbus tool");
     else if (request->gateway->ending && route->scope != SCOPE_NONE)
         request_refuse(request, 503, "the gateway is being stopped: try again");
     else

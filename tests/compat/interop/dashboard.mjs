@@ -56,6 +56,17 @@ async function startGateway(port, ...words) {
     return child;
 }
 
+const OPERATOR = { Authorization: `Bearer ${TOKEN}` };
+const guardedPorts = new Set(); // of the gateways for which the page and call() use TOKEN
+
+// The fleet's actions need a token.
+function startGuarded(port, ...words) {
+    const file = join(folder, 'operator');
+    writeFileSync(file, `${TOKEN} publish,read,history,admin\n`);
+    guardedPorts.add(port);
+    return startGateway(port, '--tokens', file, ...words);
+}
+
 const publish = (source, type, data, ...words) =>
     execFileSync(built('evbus'), ['pub', '--url', redisUrl, '--source', source, ...words, type, JSON.stringify(data)]);
 
@@ -98,13 +109,15 @@ async function areAccessible(...views) {
         .map(({ id, nodes }) => `${id}: ${nodes[0].html}`), []);
 }
 
-async function open(port, path = '/') {
+async function open(port, path = '/', token = guardedPorts.has(port) && TOKEN) {
     page = await (await browser.newContext({ viewport: { width: 1280, height: 800 } })).newPage();
     page.setDefaultTimeout(SOON);
     await page.addInitScript(() => { // the page polls four times as often
         const { setTimeout: original } = window;
         window.setTimeout = (run, ms, ...rest) => original(run, ms / 4, ...rest);
     });
+    if (token)
+        await page.addInitScript((text) => sessionStorage.setItem('evbus-token', text), token);
     page.on('request', (request) => hosts.add(new URL(request.url()).host));
     page.on('websocket', (socket) => hosts.add(new URL(socket.url()).host));
     page.on('pageerror', (error) => complaints.push(String(error)));
@@ -243,8 +256,8 @@ async function search(type, since) {
     await page.click('#search button');
 }
 
-const publishMany = (numbers) => page.evaluate((all) => Promise.all(all.map((payload) => fetch('/api/events/publish',
-    { method: 'POST', body: JSON.stringify({ type: 'many', payload }) }))), numbers);
+const publishMany = (numbers) => page.evaluate(([all, headers]) => Promise.all(all.map((payload) => fetch('/api/events/publish',
+    { method: 'POST', headers, body: JSON.stringify({ type: 'many', payload }) }))), [numbers, OPERATOR]);
 
 // Many events have the same millisecond: none may be missing or come twice.
 async function searchesFurther() {
@@ -320,7 +333,7 @@ const firstCellsAre = (list, names) => until(`${list} lists ${names}`,
     async () => String(await texts(`${list} .expand`)) === String(names));
 
 // With a body, a POST. Returns the status and the JSON.
-async function call(at, path, body = undefined, headers = {}) {
+async function call(at, path, body = undefined, headers = guardedPorts.has(at) ? OPERATOR : {}) {
     const response = await fetch(`http://127.0.0.1:${at}/${path}`,
         { headers: { ...headers, ...NO_REUSE }, ...(body && { method: 'POST', body: JSON.stringify(body) }) });
     return [response.status, await response.json()];
@@ -579,7 +592,7 @@ async function tellsOfLargeEvents() {
     const [first, other] = [page, freePort()];
     const apart = ['--set', 'key.prefix=large:'];
     const member = start(built('evbus'), 'sub', ...apart, '--group', 'resize', '--retries', '0', '--exec', 'exit 1', 'image');
-    const narrow = await startGateway(other, ...apart, '--set', 'event.max.bytes=64');
+    const narrow = await startGuarded(other, ...apart, '--set', 'event.max.bytes=64');
     await until('the group exists', () => tool('groups', '--json', ...apart).includes('resize'));
     for (const [id, data] of [['small', 1], ['large', 'a'.repeat(100000)]]) {
         publish('shop', 'image', data, '--id', id, ...apart);
@@ -625,8 +638,8 @@ async function limitsTokens() {
         'dead/drop': group, 'scheduled/cancel': { type: 'invoice.later', id }, 'durables/delete': { name: 'audit' } };
     for (const [path, body] of Object.entries(actions)) {
         const answers = [await as('mail', path, body), await as('user', path, body), await as('admin', path),
-            await call(port, `fleet/${path}`, body, { Origin: 'https://other.example' }), await as('admin', path, {}),
-            await as('admin', path, { ...body, since: '1h' })];
+            await call(port, `fleet/${path}`, body, { ...OPERATOR, Origin: 'https://other.example' }),
+            await as('admin', path, {}), await as('admin', path, { ...body, since: '1h' })];
         equal([path, ...answers.map(([status]) => status)], [path, 403, 403, 405, 403, 400, 400]);
     }
     equal((await as('mail', 'dead?limit=1'))[1], { events: [], more: false });
@@ -637,7 +650,31 @@ async function limitsTokens() {
     }
     equal((await as('mail', 'dead/drop', { id }))[1].count, 0);
     equal((await as('admin', 'dead/drop', group))[1].count, 1); // not that of the other group of this name
+
+    const first = page;
+    await open(other, '/', `mail-${TOKEN}`);
+    await shows('#findings', 'The token covers only some event types');
+    await page.click('#to-gateway');
+    await shows('#redis', /Redis is connected.*need a token for all event types/s);
+    equal(await page.isVisible('#figures'), false);
+    await page.context().close();
+    hosts.delete(`127.0.0.1:${other}`);
+    page = first;
     await kill(guarded);
+}
+
+async function offersNoActionsWithoutTokens() {
+    const [first, other] = [page, freePort()];
+    const unguarded = await startGateway(other);
+    await open(other, '/#groups');
+    await shows('#groups-list', 'billing');
+    await shows('#read-only', 'start the gateway with');
+    equal(await texts('#groups-list .actions'), []);
+    await page.context().close();
+    await kill(unguarded);
+    hosts.delete(`127.0.0.1:${other}`);
+    page = first;
+    equal(await page.locator('#read-only').evaluate((note) => note.hidden), true);
 }
 
 // The handler rejects each job and returns 0.
@@ -703,10 +740,10 @@ async function reportsARefusedEvent() {
 
 async function answersBeforeItStops() {
     const other = freePort();
-    const stopping = await startGateway(other);
+    const stopping = await startGuarded(other);
     await until('Redis is connected', async () => (await call(other, 'fleet/groups'))[0] === 200);
-    const requests = async () =>
-        Number(/^\w*http_requests\S* (\d+)/m.exec(await (await fetch(`http://127.0.0.1:${other}/metrics`)).text())[1]);
+    const metrics = async () => (await fetch(`http://127.0.0.1:${other}/metrics`, { headers: OPERATOR })).text();
+    const requests = async () => Number(/^\w*http_requests\S* (\d+)/m.exec(await metrics())[1]);
     let own = await requests();
     redis.kill('SIGSTOP');
     const answer = call(other, 'fleet/groups/pause', { type: 'invoice.*', group: 'billing' }).catch(String);
@@ -767,7 +804,7 @@ async function comesBackByItself() {
     await kill(gateway);
     await shows('#cut', 'The gateway has been unreachable since');
     await shows('#verdict', 'Fleet state unknown');
-    gateway = await startGateway(port);
+    gateway = await startGuarded(port);
     await page.locator('#cut').waitFor({ state: 'hidden' });
     await shows('#live-what', 'New events of > appear here');
 }
@@ -844,7 +881,7 @@ async function worksUnderASubPath() {
         socket.on('error', () => upstream.destroy()).pipe(upstream).pipe(socket);
     });
     await new Promise((resolve) => proxy.listen(0, '127.0.0.1', resolve));
-    await open(proxy.address().port, '/bus/');
+    await open(proxy.address().port, '/bus/', TOKEN);
     await shows('#services', 'evbus-gateway');
     await view('events');
     await shows('#live-what', 'New events of > appear here');
@@ -960,8 +997,8 @@ const steps = [eventSourceResumes,
     showsTheWay, searchesFurther, staysAtTheSearch, showsAFanOut,
     leavesTheWheelToThePage, answersTheOperatorsQuestions, sortsAndFollowsFindings, keepsFocusAndDetails,
     settlesDeadLetters, controlsGroups, cancelsAndRemoves, followsAJobById, separatesLettersWithOneId,
-    listsJobsOfAGroup, searchesBeyondTheList, tellsOfLargeEvents,
-    limitsTokens, flagsAFailingGroup, curesFindings, skipsAStalledEvent, reportsARefusedEvent, answersBeforeItStops,
+    listsJobsOfAGroup, searchesBeyondTheList, tellsOfLargeEvents, limitsTokens, offersNoActionsWithoutTokens,
+    flagsAFailingGroup, curesFindings, skipsAStalledEvent, reportsARefusedEvent, answersBeforeItStops,
     sharesQueries, tellsOfAnOutage, isQuiet, comesBackByItself, tellsWhatIsLost, publishesWithoutRedis,
     asksForAToken, worksUnderASubPath, asksNoOtherHost];
 let passed = 0;
@@ -972,7 +1009,7 @@ process.on('SIGTERM', () => {
 });
 try {
     redis = startRedis(redisPort);
-    gateway = await startGateway(port);
+    gateway = await startGuarded(port);
     browser = await chromium.launch({ executablePath: findBrowser(), chromiumSandbox: process.getuid() !== 0 });
     for (const step of steps) {
         await step();

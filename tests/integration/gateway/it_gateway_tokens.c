@@ -34,7 +34,7 @@ enum limit {
     FILTERS,   /* it omits those types */
     REFUSES,   /* status 403 */
     NEEDS_ALL, /* status 403, unless the token covers all types */
-    OWN_STATE  /* it describes only the gateway */
+    OWN_STATE  /* it describes only the gateway, and names no type */
 };
 
 /* Requests about salary.>; those that change something come last. */
@@ -45,10 +45,10 @@ static const struct probe {
 } probes[] = {
     {"/health/live", NULL, OWN_STATE, NULL},
     {"/health/ready", NULL, OWN_STATE, NULL},
-    {"/health", "admin", OWN_STATE, NULL},
-    {"/stats", "admin", OWN_STATE, NULL},
-    {"/metrics", "metrics", OWN_STATE, NULL},
-    {"/api/events/health", "admin", OWN_STATE, NULL},
+    {"/health", "admin", NEEDS_ALL, NULL},
+    {"/stats", "admin", NEEDS_ALL, NULL},
+    {"/metrics", "metrics", NEEDS_ALL, NULL},
+    {"/api/events/health", "admin", NEEDS_ALL, NULL},
     {"/dashboard/state", "admin", OWN_STATE, NULL},
     {"/groups", "admin", FILTERS, NULL},
     {"/fleet/services", "admin", FILTERS, NULL},
@@ -199,6 +199,32 @@ START_TEST(every_route_enforces_scopes_and_types)
 }
 END_TEST
 
+START_TEST(limited_token_gets_only_the_mode_of_the_dashboard)
+{
+    start_with_tokens();
+    ck_assert_str_eq(ask(for_orders, "/dashboard/state", NULL),
+                     "200 {\"mode\":\"hybrid\",\"limited\":true}");
+    answers(ask(token_of("admin"), "/dashboard/state", NULL), "200", "\"read_only\":false");
+    ends_well();
+}
+END_TEST
+
+START_TEST(actions_are_refused_without_tokens)
+{
+    start(NULL);
+    evbus *bus = start_fleet();
+    for (int i = 0; i < PROBES; i++) {
+        bool is_action = probes[i].body && strncmp(probes[i].url, "/fleet/", 7) == 0;
+        answers(expect_status(&probes[i], NULL, is_action ? "403" : "20"), "",
+                is_action ? "--tokens" : "");
+    }
+    answers(ask(NULL, "/fleet/jobs?state=waiting", NULL), "200", "\"id\":\"waiting\"");
+    answers(ask(NULL, "/dashboard/state", NULL), "200", "\"read_only\":true");
+    bus_end(bus);
+    ends_well();
+}
+END_TEST
+
 /* The widest token that a key can sign. A new route must refuse it, unless it needs no token. */
 START_TEST(signed_token_reaches_only_streams_and_history)
 {
@@ -339,6 +365,8 @@ int main(int argc, char **argv)
         return 0;
     Suite *suite = suite_create("gateway_tokens");
     add(suite, "every_route_enforces_scopes_and_types", every_route_enforces_scopes_and_types);
+    add(suite, NULL, limited_token_gets_only_the_mode_of_the_dashboard);
+    add(suite, NULL, actions_are_refused_without_tokens);
     add(suite, NULL, signed_token_reaches_only_streams_and_history);
     add(suite, "ids_and_references_do_not_reach_other_types",
         ids_and_references_do_not_reach_other_types);

@@ -108,17 +108,19 @@ START_TEST(tool_settles_each_letter_once)
 }
 END_TEST
 
+#define OPERATOR "operator-token-0123456789"
+
 /* Sends the requests of the dashboard's buttons. Returns the number of settled letters. */
 static int settle_with_gateway(const char *path, const char *type)
 {
     char body[200];
     int count = 0;
-    const char *answer = ask(NULL, "/fleet/dead?type=job&limit=20", NULL);
+    const char *answer = ask(OPERATOR, "/fleet/dead?type=job&limit=20", NULL);
     answers(answer, "200", "\"time\":\"");
     snprintf(body, sizeof body, "{\"type\":\"%s\",\"group\":\"g\",\"until\":\"%.24s\"}", type,
              strstr(answer, "\"time\":\"") + strlen("\"time\":\""));
     do {
-        answer = ask(NULL, path, body);
+        answer = ask(OPERATOR, path, body);
         answers(answer, "200 {\"count\":", "\"failed\":0");
         count += atoi(strchr(answer, ':') + 1);
     } while (strstr(answer, "\"more\":true"));
@@ -130,7 +132,7 @@ START_TEST(gateway_settles_each_letter_once)
     if (skip_without_gateway())
         return;
     make_letters(LARGE);
-    start(NULL);
+    start("--tokens", write_tokens(OPERATOR " admin\n"), NULL);
     ck_assert_int_eq(settle_with_gateway("/fleet/dead/drop", "*"), 0); /* another group */
     ck_assert_int_eq(settle_with_gateway("/fleet/dead/retry", "job"), LETTERS);
     expect_rounds(2);

@@ -1,9 +1,9 @@
 /* redact.c - passes on only what is known to be harmless, so that a new message cannot leak. */
 #include "redact.h"
 #include "../transport/transport.h"
-#include <evbus.h>
 #include <jansson.h>
 #include <stdio.h>
+#include <string.h>
 
 enum { LOG_INTERVAL_MS = 10000 };
 
@@ -42,4 +42,11 @@ char *redact_gap(const struct access *access, const char *json)
     json_decref(shown);
     json_decref(gap);
     return text;
+}
+
+/* The type alone does not decide: game.player.dead is an ordinary event. */
+bool redact_is_private(const evbus_event *event)
+{
+    const char *suffix = strrchr(evbus_event_type(event), '.');
+    return suffix && strcmp(suffix, ".dead") == 0 && evbus_event_attr(event, "dead.group");
 }

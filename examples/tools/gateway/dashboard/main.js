@@ -10,7 +10,7 @@ import { gatewayMode, isAway, show, showRedis, showSlow } from './status.js';
 import { byId, count, duration, make, say, time } from './text.js';
 import { showTrace } from './trace.js';
 import { showVerdict } from './verdict.js';
-import { report, route, sum } from './view.js';
+import { permissions, report, route, sum } from './view.js';
 
 const EVERY_MS = 2000;
 const EVERY_MS_AWAY = 1000; // its countdown is short
@@ -35,6 +35,7 @@ function showView() {
         byId(`to-${name}`).ariaCurrent = name === view ? 'page' : null;
     }
     byId('jobs-bar').hidden = !['jobs', 'dead', 'scheduled'].includes(view);
+    byId('read-only').hidden = !permissions.isReadOnly || !['groups', 'durables', 'jobs', 'dead', 'scheduled'].includes(view);
     byId('redis').hidden = view !== 'gateway' && !isRefused && !isAway() && gatewayMode() !== 'local-only';
     say('dead-count', dead ? count(dead) : '');
     views[view](Object.fromEntries(route().parameters));
@@ -68,14 +69,20 @@ function showRefusal(error) {
         byId('redis-detail').replaceChildren(`${error.message} `, other);
 }
 
+// A token that is limited to some types gets no statistics.
+async function askGateway() {
+    const state = await ask(`dashboard/state?after=${sampled}`);
+    return [state, state.limited ? null : await ask('stats')];
+}
+
 function showAnswers([state, stats]) {
-    sampled = state.sampled < sampled ? 0 : state.sampled; // another gateway counts anew
+    sampled = state.limited || state.sampled < sampled ? 0 : state.sampled; // another gateway counts anew
+    permissions.isReadOnly = Boolean(state.read_only);
     show(state, stats);
 }
 
 async function refresh() {
-    const questions = [ask(`dashboard/state?after=${sampled}`), ask('stats')];
-    const answers = await Promise.all(questions).catch((error) => error);
+    const answers = await askGateway().catch((error) => error);
     isRefused = answers instanceof Refusal && answers.status < 500; // else a proxy may have answered
     isCut = answers instanceof Error && !isRefused;
     if (!isCut)

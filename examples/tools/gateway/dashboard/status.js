@@ -7,7 +7,7 @@ import { alarming, badge, numeric, patch, stateColumn, table } from './view.js';
 const FULL = 0.8; // of a limit: from here on it needs action
 
 let state = null;
-let stats = null;
+let stats = null; // stays null with a token that is limited to some types
 let at = 0; // when the state came, of performance.now()
 let heard = 0; // the same, of the clock
 
@@ -37,9 +37,20 @@ function describe(passed) {
     return state.mode === 'closed' ? { what: 'The gateway is shutting down', detail: '' } : connected(redis);
 }
 
+function showLimited() {
+    const titles = { degraded: 'Redis is unreachable', 'local-only': 'Redis is not configured',
+        closed: 'The gateway is shutting down' };
+    say('redis-what', titles[state.mode] ?? 'Redis is connected');
+    say('redis-detail', "The gateway's health and statistics need a token for all event types.");
+    byId('redis-next').hidden = true;
+    byId('redis').classList.toggle('bad', isAway());
+}
+
 // Once a second, too: for the countdown.
 export function showRedis() {
-    if (!state)
+    if (state?.limited)
+        showLimited();
+    if (!stats)
         return;
     const passed = performance.now() - at;
     const { what, loss = '', next = '', detail } = describe(passed);
@@ -209,7 +220,7 @@ const clientColumns = [
 const worstFirst = (a, b) => b.dropped - a.dropped || b.queued - a.queued || a.pattern.localeCompare(b.pattern);
 
 export function showSlow() {
-    if (!state)
+    if (!stats)
         return;
     const all = stats.per_subscription.filter((one) => !one.pattern.startsWith('evbus.')).sort(worstFirst);
     const slow = all.filter((one) => one.slow).length;
@@ -232,9 +243,11 @@ export function show(newState, newStats) {
     stats = newStats;
     at = performance.now();
     heard = Date.now();
-    say('gateway', `Node ${stats.node}, version ${stats.version}, uptime ${duration(stats.uptime_ms)}`);
-    byId('figures').hidden = false;
+    byId('figures').hidden = !stats;
     showRedis();
+    if (!stats)
+        return;
+    say('gateway', `Node ${stats.node}, version ${stats.version}, uptime ${duration(stats.uptime_ms)}`);
     showRates();
     showWaiting();
     showLost();

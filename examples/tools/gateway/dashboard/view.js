@@ -174,6 +174,9 @@ function headOf(name, [title, , className = '', order]) {
         className === 'actions' ? title : make('button', { type: 'button', className: 'sort', onclick }, title));
 }
 
+/** A gateway without tokens refuses all actions, so tables omit that column. */
+export const permissions = { isReadOnly: false };
+
 const isOpen = (name, key) => opened.has(`${name} ${key}`);
 
 function toggle(name, key) {
@@ -206,7 +209,8 @@ function rowsOf(item, { name, columns, key, details = null }) {
  *     rows?: number }} options
  */
 export function table(all, options) {
-    const { name, columns, key, rows = ROWS } = options;
+    const { name, key, rows = ROWS } = options;
+    const columns = options.columns.filter(([, , className]) => className !== 'actions' || !permissions.isReadOnly);
     const items = sorted(all, name, columns);
     const most = shown.get(name) ?? rows;
     const visible = items.filter((item, i) => i < most || isOpen(name, key(item)));
@@ -217,7 +221,7 @@ export function table(all, options) {
     const head = columns.map((column) => headOf(name, column));
     return items.length > 0 && keyed(name, make('div', {},
         make('table', { className: 'list' }, make('thead', {}, make('tr', {}, ...head)),
-            make('tbody', {}, ...visible.flatMap((item) => rowsOf(item, options)))),
+            make('tbody', {}, ...visible.flatMap((item) => rowsOf(item, { ...options, columns })))),
         items.length <= most ? '' : make('p', { className: 'remark' },
             `Showing ${count(visible.length)} of ${count(items.length)}. `, button('Show more', null, more))));
 }

@@ -1,6 +1,7 @@
 /* api.c - the addresses that answer with JSON once: publishing, the history, health, figures. */
 #include "api.h"
 #include "../base/member.h"
+#include "../core/redact.h"
 #include "../http/parameters.h"
 #include "correlation.h"
 #include "envelope.h"
@@ -194,21 +195,22 @@ static bool read_event_id(struct request *request, evbus_event *event)
     return true;
 }
 
-/* The gateway shows bytes under these keys, so clients also try to post them. */
-static void warn_of_base64(const json_t *body)
+/* The gateway shows bytes under these keys, so clients also try to post them. False: refused. */
+static bool check_base64(struct request *request, const json_t *body)
 {
-    static bool has_warned;
-    const char *key = json_object_get(body, "dataBase64") ? "dataBase64" : "data_base64";
-    bool has_data = data_key(body) && !json_is_null(json_object_get(body, data_key(body)));
-    if (has_warned || has_data || !json_is_string(json_object_get(body, key)))
-        return;
+    static const char *const keys[] = {"dataBase64", "data_base64"};
+    if (data_key(body) && !json_is_null(json_object_get(body, data_key(body))))
+        return true;
 
-    fprintf(
-        stderr,
-        "evbus-gateway: a request has %s and no payload, so its event has that attribute and "
-        "no data: send bytes as a Base64 string in payload, and decode them in the subscriber\n",
-        key);
-    has_warned = true;
+    for (size_t i = 0; i < sizeof keys / sizeof keys[0] && request->status == 0; i++) {
+        const json_t *value = json_object_get(body, keys[i]);
+        if (value && !json_is_null(value))
+            request_refuse(request, 400,
+                           "\"%s\" is not read as the event's data: send the Base64 string in "
+                           "\"payload\", and decode it in the subscriber",
+                           keys[i]);
+    }
+    return request->status == 0;
 }
 
 static void publish(struct request *request, json_t *body)
@@ -246,9 +248,8 @@ static void publish(struct request *request, json_t *body)
     evbus_event_set_input(event, NULL); /* events that this thread holds are not its cause */
     bool confirm;
     correlation_set_id(request, event);
-    if (fill_event(request, event, body) && read_event_id(request, event) &&
-        read_confirm(request, local_only, &confirm)) {
-        warn_of_base64(body);
+    if (check_base64(request, body) && fill_event(request, event, body) &&
+        read_event_id(request, event) && read_confirm(request, local_only, &confirm)) {
         correlation_set_trace(request, event);
         publisher_submit(request, event, target, confirm);
     }
@@ -330,15 +331,26 @@ static bool read_search(struct request *request, struct search *search)
     return true;
 }
 
-static void print_events(FILE *out, const evbus_list *list, const evbus_config *config, int *count)
+static bool is_withheld(const struct request *request, const evbus_event *event)
 {
-    *count = 0;
-    while (*count < evbus_list_count(list) && ftell(out) < ANSWER_MAX) {
-        if (*count > 0)
+    return access_is_signed(&request->pass.access) && redact_is_private(event);
+}
+
+/* Returns how many events it has printed. `passed` also counts the withheld ones. */
+static int print_events(FILE *out, const struct request *request, const evbus_list *list, int limit,
+                        int *passed)
+{
+    int count = 0;
+    for (*passed = 0; *passed < evbus_list_count(list) && count < limit && ftell(out) < ANSWER_MAX;
+         ++*passed) {
+        const evbus_event *event = evbus_list_at(list, *passed);
+        if (is_withheld(request, event))
+            continue;
+        if (count++ > 0)
             fputc(',', out);
-        envelope_print(out, evbus_list_at(list, *count), config);
-        ++*count;
+        envelope_print(out, event, request->gateway->settings.config);
     }
+    return count;
 }
 
 void api_add_memory(json_t *metadata, evbus *bus)
@@ -356,16 +368,16 @@ static struct message *history_message(struct request *request, const struct sea
 {
     char *text = NULL, now[40];
     size_t length = 0;
-    int count;
+    int passed;
     FILE *out = open_memstream(&text, &length);
     if (!out)
         return NULL;
     time_text(now, sizeof now);
     fputs("{\"events\":[", out);
-    print_events(out, list, request->gateway->settings.config, &count);
-    bool is_truncated = count < evbus_list_count(list);
+    int count = print_events(out, request, list, search->limit, &passed);
+    bool is_truncated = count < search->limit && passed < evbus_list_count(list);
     /* To be certain, a search for one more event might have to read the whole history. */
-    bool may_have_more = is_truncated || count == search->limit;
+    bool may_have_more = is_truncated || count == search->limit || passed == LIMIT_MAX;
     json_t *metadata = json_pack("{s:i, s:i, s:s, s:s, s:s, s:b, s:b, s:b}", "totalReturned", count,
                                  "limit", search->limit, "source", search->source, "timestamp", now,
                                  "eventBusMode", mode_name(request->gateway->bus), "redisAvailable",
@@ -442,23 +454,21 @@ static bool admit_search(struct request *request)
     return !why;
 }
 
-void api_history(struct request *request)
+static void start_search(struct request *request, struct search *search,
+                         void (*done)(struct job *job))
 {
-    struct search search;
-    if (!read_search(request, &search) || !admit_search(request))
-        return;
     /* While Redis is away, this process may still know something. */
-    bool is_away = strcmp(search.source, "both") == 0 && !bus_is_connected(request->gateway->bus);
+    bool is_away = strcmp(search->source, "both") == 0 && !bus_is_connected(request->gateway->bus);
     if (is_away) {
-        strcpy(search.source, "local");
-        search.order[0] = '\0';
+        strcpy(search->source, "local");
+        search->order[0] = '\0';
     }
-    char *query = search_query(&search);
+    char *query = search_query(search);
     if (!query) {
         request_refuse(request, 503, "out of memory");
         return;
     }
-    struct job *job = gateway_ask_history(request->gateway, query, request, on_history);
+    struct job *job = gateway_ask_history(request->gateway, query, request, done);
     free(query);
     if (!job) {
         request_refuse_error(request, evbus_last_code(), evbus_last_error());
@@ -466,6 +476,40 @@ void api_history(struct request *request)
     }
     job->state = search_slot_ref(request->search_slot);
     request_wait_for_search(request, job);
+}
+
+static bool has_withheld(const struct request *request, const evbus_list *list)
+{
+    for (int i = 0; i < evbus_list_count(list); i++)
+        if (is_withheld(request, evbus_list_at(list, i)))
+            return true;
+    return false;
+}
+
+/* If withheld events have used up the limit, a longer search finds those behind them. */
+static void on_first_history(struct job *job)
+{
+    struct request *request = job->owner;
+    struct search search;
+    if (!request || job->error || !has_withheld(request, job->list) ||
+        !read_search(request, &search) || evbus_list_count(job->list) < search.limit ||
+        search.limit == LIMIT_MAX) {
+        on_history(job);
+        return;
+    }
+
+    request->job = NULL;
+    search.limit = LIMIT_MAX;
+    start_search(request, &search, on_history);
+    search_slot_unref(job->state);
+    job_free(job);
+}
+
+void api_history(struct request *request)
+{
+    struct search search;
+    if (read_search(request, &search) && admit_search(request))
+        start_search(request, &search, on_first_history);
 }
 
 static void on_groups(struct job *job)
@@ -495,6 +539,19 @@ void api_groups(struct request *request)
 
 /* ---- health and figures ---- */
 
+/* The gateway's own figures name the patterns of all its clients. False: refused. */
+static bool require_all_types(struct request *request)
+{
+    if (access_covers(&request->pass.access, ">"))
+        return true;
+    request_log_refusal(request,
+                        "the token does not cover all types, as health and statistics need");
+    request_refuse(request, 403,
+                   "the token does not cover all types, which %s can name: use a token for \">\"",
+                   request->route->path);
+    return false;
+}
+
 /* Adds one for each subscription: to those that need Redis, or to those that do not. */
 static void count_subscriptions(const evbus *bus, json_t *local, json_t *redis)
 {
@@ -514,6 +571,9 @@ static void count_subscriptions(const evbus *bus, json_t *local, json_t *redis)
 
 void api_bus_health(struct request *request)
 {
+    if (!require_all_types(request))
+        return;
+
     const evbus *bus = request->gateway->bus;
     bool connected = bus_is_connected(bus), has_redis = evbus_mode(bus) != EVBUS_MODE_LOCAL_ONLY;
     char now[40];
@@ -541,6 +601,9 @@ void api_bus_health(struct request *request)
 
 void api_health(struct request *request)
 {
+    if (!require_all_types(request))
+        return;
+
     char *text = evbus_health_json(request->gateway->bus);
     request_answer_take(request, text ? 200 : 500, text ? message_new(text, strlen(text)) : NULL);
     evbus_string_free(text);
@@ -566,6 +629,9 @@ void api_ready(struct request *request)
 /* The metrics of the bus, and those of this program. */
 void api_metrics(struct request *request)
 {
+    if (!require_all_types(request))
+        return;
+
     struct gateway *gateway = request->gateway;
     char *bus = evbus_metrics_text(gateway->bus), *text = NULL;
     size_t length;
@@ -595,6 +661,9 @@ void api_metrics(struct request *request)
 /* The statistics of the bus, and "gateway" with those of this program. */
 void api_stats(struct request *request)
 {
+    if (!require_all_types(request))
+        return;
+
     struct gateway *gateway = request->gateway;
     char *bus = evbus_stats_json(gateway->bus);
     json_t *own =
