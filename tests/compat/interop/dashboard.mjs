@@ -811,7 +811,7 @@ async function comesBackByItself() {
 
 async function tellsWhatIsLost() {
     const other = freePort();
-    const small = await startGateway(other, '--set', 'outbox.events=2');
+    const small = await startGateway(other, '--set', 'outbox.events=2', '--set', 'outbox.full=drop-oldest');
     await open(other);
     await shows('#verdict.good', 'Healthy');
     await view('events');
