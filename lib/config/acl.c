@@ -56,6 +56,7 @@ static const char *const losses[EVB_LACKS] = {
     [EVB_LACK_CONTROL] = "new groups are discovered only at the next heartbeat",
     [EVB_LACK_CLUSTER] = "it is not known whether this Redis Cluster has several masters, which "
                          "history, groups, claims and leaders do not work with",
+    [EVB_LACK_MASTER] = "subscribers can miss stored events after a failover",
 };
 
 void evb_lacks_tell(struct evb_lacks *lacks, enum evb_lack lack, const char *words)

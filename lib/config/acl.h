@@ -46,6 +46,7 @@ enum evb_lack {
     EVB_LACK_GROUPS,
     EVB_LACK_CONTROL,
     EVB_LACK_CLUSTER,
+    EVB_LACK_MASTER,
     EVB_LACKS
 };
 

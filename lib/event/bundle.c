@@ -4,6 +4,7 @@
 #include "base/map.h"
 #include "event/codec.h"
 #include "event/codec_own.h"
+#include "event/system.h"
 #include <string.h>
 
 enum {
@@ -132,19 +133,47 @@ static void end_row(struct evb_buf *out, char *at)
     out->length = (size_t)(at - out->data);
 }
 
-void evb_bundle_add(struct evb_buf *out, const struct evb_bundled *member)
+/* The members that are specific to an event, without a comma before them. */
+static inline struct evb_text own_members(const struct evb_bundled *member)
+{
+    uint32_t length = member->at.end - member->at.own, comma = length > 0;
+    return (struct evb_text){member->text + member->at.own + comma, length - comma};
+}
+
+static inline char *begin_row_of(struct evb_buf *out, const struct evb_bundled *member,
+                                 uint32_t length)
 {
     const struct evb_layout *at_of = &member->at;
     const char *id = member->text + at_of->body + sizeof list - 1;
-    const char *time = member->text + at_of->time + MINUTE, *own = member->text + at_of->own;
-    uint32_t length = at_of->end - at_of->own;
-    own += length > 0; /* the comma */
-    length -= length > 0;
-    char *at =
-        begin_row(out, (struct evb_text){id, (uint32_t)(member->text + at_of->id_end - id) - 1},
-                  digits(time, 2) * 1000 + digits(time + 3, 3), length);
+    const char *time = member->text + at_of->time + MINUTE;
+    return begin_row(out, (struct evb_text){id, (uint32_t)(member->text + at_of->id_end - id) - 1},
+                     digits(time, 2) * 1000 + digits(time + 3, 3), length);
+}
+
+void evb_bundle_add(struct evb_buf *out, const struct evb_bundled *member)
+{
+    struct evb_text own = own_members(member);
+    char *at = begin_row_of(out, member, own.length);
     if (at)
-        end_row(out, put(at, own, length));
+        end_row(out, put(at, own.ptr, own.length));
+}
+
+/* Readers look for a correlation id only at the start, so the name follows it. */
+void evb_bundle_add_named(struct evb_buf *out, const struct evb_bundled *member, const char *system)
+{
+    if (!system[0]) {
+        evb_bundle_add(out, member);
+        return;
+    }
+    struct evb_text own = own_members(member);
+    size_t before = evb_system_skip_correlation(own.ptr, own.length);
+    char *at = begin_row_of(out, member, own.length + EVB_SYSTEM_MEMBER + (own.length > 0));
+    if (!at)
+        return;
+
+    at = put(put(at, own.ptr, before), ",", before > 0);
+    at = put(put(at, system, EVB_SYSTEM_MEMBER), ",", before == 0 && own.length > 0);
+    end_row(out, put(at, own.ptr + before, own.length - before));
 }
 
 /* ---- events that have no envelope ---- */

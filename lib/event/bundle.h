@@ -40,6 +40,9 @@ bool evb_bundled_leads(const struct evb_bundled *first, const evbus_event *event
  * position. */
 void evb_bundle_begin(struct evb_buf *out, const struct evb_bundled *first);
 void evb_bundle_add(struct evb_buf *out, const struct evb_bundled *member);
+/* Like evb_bundle_add(), with the member that names the system (system.h), unless that is "". */
+void evb_bundle_add_named(struct evb_buf *out, const struct evb_bundled *member,
+                          const char *system);
 /* Like evb_bundle_add(), without an envelope. `ms` counts from the start of the minute. */
 void evb_bundle_add_plain(struct evb_buf *out, const evbus_event *event, uint32_t ms);
 void evb_bundle_end(struct evb_buf *out, const struct evb_bundled *first);

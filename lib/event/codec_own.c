@@ -4,6 +4,7 @@
 #include "base/json.h"
 #include "event/codec_scan.h"
 #include "event/codec_write.h"
+#include "event/system.h"
 #include <string.h>
 
 enum { TIME = EVB_TIME_TEXT - 1 };
@@ -67,6 +68,12 @@ static bool take_seq(struct envelope *in)
     return in->seq > 0 && *p != '0' && !memcmp(begin, blank, (size_t)(p - begin));
 }
 
+static bool skip_system(struct envelope *in)
+{
+    struct evb_text name = {NULL, 0};
+    return take_text(in, "," EVB_SYSTEM_KEY, &name) || !name.ptr;
+}
+
 static bool take_type(struct envelope *in, struct evb_text type)
 {
     if (!lead(in, ",\"type\":\"") || (size_t)(in->end - in->p) <= type.length ||
@@ -120,9 +127,9 @@ static struct evb_text finish(struct evb_text text)
 bool evb_codec_read_own(evbus_event *event, char *begin, char *end, bool check)
 {
     struct envelope in = {.p = begin, .end = end};
-    if (!take_node(&in) || !take_seq(&in) || !take_text(&in, ",\"eventId\":\"", &in.id) ||
-        !take_type(&in, event->type) || !take_text(&in, ",\"version\":\"", &in.version) ||
-        !take_time(&in))
+    if (!take_node(&in) || !take_seq(&in) || !skip_system(&in) ||
+        !take_text(&in, ",\"eventId\":\"", &in.id) || !take_type(&in, event->type) ||
+        !take_text(&in, ",\"version\":\"", &in.version) || !take_time(&in))
         return false;
     if (!take_text(&in, ",\"source\":\"", &in.source) && in.source.ptr)
         return false;

@@ -124,7 +124,7 @@ static void add_call(struct evb_args *args, struct evb_partition *part, struct c
         !evb_patterns_match(part->bus->exclude, letter->type.ptr, letter->type.length);
     EVB_WORDS(&args->values, kept ? "yes" : "no");
     evb_stream_put_retention(evb_redis_stream(redis), &args->values, true);
-    evb_item_add_words(call->item, &args->values.encoded);
+    evb_item_add_words(call->item, false, evb_redis_system(redis)->member, &args->values.encoded);
     args->values.count += 2; /* evb_item_add_words() does not count them */
 }
 

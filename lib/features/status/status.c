@@ -108,6 +108,25 @@ static void on_link_down(struct evb_partition *part)
     evb_status_fail_calls(part->bus);
 }
 
+/* Subscribes to the channel, and frees its name. */
+static int show(struct evbus *bus, struct evb_buf *channel)
+{
+    int rc = channel->failed ? evb_fail_memory()
+                             : evb_subs_add_optional(evb_redis_subs(&bus->partition->redis),
+                                                     channel->data, channel->length);
+    evb_buf_fini(channel);
+    return rc;
+}
+
+static int show_system(struct evbus *bus)
+{
+    struct evb_buf channel = {0};
+    evb_buf_add(&channel, bus->partition->inbox, evb_status_inbox_prefix(bus));
+    evb_buf_printf(&channel, EVB_STATUS_SYSTEM "%s %s", bus->node,
+                   evb_redis_system(&bus->partition->redis)->name);
+    return show(bus, &channel);
+}
+
 static int show_identity(struct evbus *bus)
 {
     char host[EVB_STATUS_HOST];
@@ -116,11 +135,7 @@ static int show_identity(struct evbus *bus)
     evb_buf_add(&channel, bus->partition->inbox, evb_status_inbox_prefix(bus));
     evb_buf_printf(&channel, EVB_STATUS_IDENTITY "%s %d %s %s", bus->node, (int)getpid(), host,
                    bus->source);
-    int rc = channel.failed ? evb_fail_memory()
-                            : evb_subs_add_optional(evb_redis_subs(&bus->partition->redis),
-                                                    channel.data, channel.length);
-    evb_buf_fini(&channel);
-    return rc;
+    return show(bus, &channel);
 }
 
 static int open_status(struct evbus *bus)
@@ -137,6 +152,8 @@ static int open_status(struct evbus *bus)
     if (!status->channel)
         return evb_fail_memory();
     int rc = evb_timer_init(&status->pause, &bus->loop, answer_round, status);
+    if (rc == 0 && !bus->cluster) /* a Cluster has one database */
+        rc = show_system(bus);
     if (rc != 0 || !evb_config_number(bus->config, EVB_CFG_STATUS_ENABLED))
         return rc;
     rc = evb_redis_listen_for_status(&bus->partition->redis, status->channel);

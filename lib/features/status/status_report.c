@@ -312,6 +312,7 @@ void evb_status_report(struct evbus *bus, struct evb_buf *out)
     evb_buf_char(out, '{'); /* no comma after what `out` already has */
     evb_json_text(out, "node", bus->node);
     evb_json_bool(out, "answered", true);
+    evb_json_text(out, "system", evb_redis_system(&bus->partition->redis)->name);
     evb_json_text(out, "name", bus->source);
     evb_json_text(out, "host", host);
     write_count(out, "pid", getpid());

@@ -6,6 +6,9 @@
  * A bus with a slow handler cannot answer in time, and it is the one that an operator looks for.
  * So each bus also subscribes to a channel whose name identifies it: "status:NODE PID HOST NAME"
  * after the inbox prefix. Nothing is published there.
+ *
+ * Databases share these channels. So a report names its system, and each bus subscribes to
+ * "system:NODE NAME" (event/system.h). The requester omits the buses of other systems.
  */
 #ifndef EVB_STATUS_STATE_H
 #define EVB_STATUS_STATE_H
@@ -13,6 +16,7 @@
 
 #define EVB_STATUS_REPLY    "status "
 #define EVB_STATUS_IDENTITY "status:"
+#define EVB_STATUS_SYSTEM   "system:"
 
 enum { EVB_STATUS_REQUESTERS = 32 }; /* that can wait for a reply; more are ignored */
 

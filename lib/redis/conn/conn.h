@@ -18,7 +18,8 @@ struct evb_client {
 
     struct evb_login login;
     struct evb_tls tls;
-    const void *sole_reader; /* the only history reader that may now request a large reply */
+    const void *sole_reader;   /* the only history reader that may now request a large reply */
+    bool has_met_other_system; /* an event of one has been ignored */
 };
 
 /* Reads the password and the certificates. 0, or an error with its message. */

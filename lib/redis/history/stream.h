@@ -8,6 +8,7 @@
 #ifndef EVB_REDIS_STREAM_H
 #define EVB_REDIS_STREAM_H
 #include "base/log.h"
+#include "event/system.h"
 #include "event/position.h"
 #include "redis/conn/asks.h"
 #include "redis/conn/fault.h"
@@ -42,6 +43,7 @@ struct evb_stream_settings {       /* borrowed texts live as long as the shard *
     int64_t allowance_bytes;                   /* outbox.bytes: see append_overdraft.lua */
     int role;                                  /* EVB_ROLE_* */
     bool ttl_given, events_given, bytes_given; /* false: that limit is only the default */
+    struct evb_system system;
 };
 
 enum { EVB_EPOCH_TEXT = 48 };

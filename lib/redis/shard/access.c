@@ -33,6 +33,11 @@ const char *evb_redis_key(const struct evb_redis *redis, enum evb_stream_key key
     return redis->stream.keys[key];
 }
 
+const struct evb_system *evb_redis_system(const struct evb_redis *redis)
+{
+    return &redis->set.stream.system;
+}
+
 const struct evb_redis_settings *evb_redis_settings(const struct evb_redis *redis)
 {
     return &redis->set;

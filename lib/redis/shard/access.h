@@ -21,6 +21,7 @@ void evb_redis_reload_script(struct evb_redis *redis, enum evb_script script);
 /* Keys and settings. Any thread. */
 const char *evb_redis_key(const struct evb_redis *redis, enum evb_stream_key key);
 const struct evb_redis_settings *evb_redis_settings(const struct evb_redis *redis);
+const struct evb_system *evb_redis_system(const struct evb_redis *redis);
 
 /* The state. Any thread. */
 bool evb_redis_has_history(const struct evb_redis *redis);

@@ -273,8 +273,8 @@ int evb_cluster_init(struct evb_cluster *cluster, const struct evb_cluster_setti
     if (count <= 0)
         return count < 0 ? count : evb_fail(EVBUS_EINVAL, "cluster.nodes names no node");
     cluster->client = (struct evb_client){
-        loop, log, metrics, settings->connect_timeout_ms, settings->login, {.set = settings->tls},
-        NULL};
+        loop, log,  metrics, settings->connect_timeout_ms, settings->login, {.set = settings->tls},
+        NULL, false};
     cluster->client.login.cluster = &cluster->ids;
     evb_trunks_init(&cluster->trunks, &cluster->client, settings->max_frame);
     int rc = evb_timer_init(&cluster->timer, loop, on_timer, cluster);

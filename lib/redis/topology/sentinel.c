@@ -600,8 +600,8 @@ struct evb_sentinel *evb_sentinel_new(const struct evb_sentinel_settings *settin
         return NULL;
     }
     struct evb_client client = {
-        loop, log, metrics, settings->connect_timeout_ms, settings->login, {.set = settings->tls},
-        NULL};
+        loop, log,  metrics, settings->connect_timeout_ms, settings->login, {.set = settings->tls},
+        NULL, false};
     sentinel->all = (struct evb_sentries){client, settings->master, &hooks, sentinel};
     sentinel->hooks = own;
     sentinel->user = user;

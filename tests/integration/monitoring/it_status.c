@@ -296,7 +296,7 @@ START_TEST(refused_status_channel_does_not_degrade)
     ck_assert_int_eq(evbus_stat(narrow, "disconnects"), 0);
     ck_assert_int_eq(evbus_stat(narrow, "refused_subscriptions"), 0);
     char *errors = server_text(server, "INFO errorstats");
-    ck_assert_msg(strstr(errors, "NOPERM:count=3\r"), "%s", errors); /* 2 SUBSCRIBE, PUBLISH */
+    ck_assert_msg(strstr(errors, "NOPERM:count=4\r"), "%s", errors); /* 3 SUBSCRIBE, PUBLISH */
     free(errors);
     bus_end(narrow);
     bus_end(other);

@@ -9,7 +9,7 @@ START_TEST(all_that_the_manual_grants)
     begin("app");
     set_user("app", "&evbus:events:task.*"); /* for the pattern, as the manual says */
     bus = open_as("app", "redis.db", "1");
-    evbus *other = open_as("app", "bus.name", "other");
+    evbus *other = open_as("app", "redis.db", "1");
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *pulled = evbus_queue_subscribe(queue, "task.queued", NULL, 7);
     expect_subscribed(bus_subscribe(bus, "task.created", NULL, handle_count, &exact), NULL);

@@ -45,7 +45,7 @@ START_TEST(on_the_wire)
     ck_assert(run_until(base, is_open, sub, suite_patience(10000)));
     const char *command = wires[_i].wire[0] == 'p' ? "PSUBSCRIBE" : "SUBSCRIBE";
     ck_assert_int_eq(scripted_count(server, "PSUBSCRIBE"), wires[_i].wire[0] == 'p');
-    ck_assert_int_eq(scripted_count(server, "SUBSCRIBE"), 4 + (wires[_i].wire[0] == 's'));
+    ck_assert_int_eq(scripted_count(server, "SUBSCRIBE"), 5 + (wires[_i].wire[0] == 's'));
     if (wires[_i].wire[0])
         ck_assert_str_eq(scripted_last(server, command), wires[_i].wire);
     evbus_unsubscribe(sub);
@@ -88,7 +88,7 @@ START_TEST(quick_changes)
     for (int i = 0; i < 10; i++)
         evbus_unsubscribe(subscribe("a", NULL, ""));
     turn();
-    ck_assert_int_eq(scripted_count(server, "SUBSCRIBE"), 4); /* inbox, groups, two for status */
+    ck_assert_int_eq(scripted_count(server, "SUBSCRIBE"), 5); /* inbox, groups, three for status */
     evbus_sub *sub = subscribe("a", NULL, "");
     await_commands(2);
     for (int i = 0; i < 10; i++) {

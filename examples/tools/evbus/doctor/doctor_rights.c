@@ -24,6 +24,7 @@ enum part {
     GROUPS,
     CLUSTER,
     SHARDING,
+    STAMPS,
     ROUTING,
     REPLICAS,
     PARTS
@@ -86,6 +87,7 @@ static const struct right {
     {"+pubsub|numsub", COMFORT, "PUBSUB NUMSUB", SPARE | UNSHARDED},
     {"+wait", REPLICAS, "WAIT 0 1", 0},
     {"+cluster|slots", CLUSTER, "CLUSTER SLOTS", 0},
+    {"+cluster|myid", STAMPS, "CLUSTER MYID", SPARE},
     {"+asking", ROUTING, "ASKING", 0},
     {"+pubsub|shardnumsub", SHARDING, "PUBSUB SHARDNUMSUB", 0},
     {"+spublish", SHARDING, "SPUBLISH I -", 0},
@@ -115,6 +117,7 @@ static const struct {
     [GROUPS] = {DOCTOR_WARNING, "this process cannot be a member of a group"},
     [CLUSTER] = {DOCTOR_REFUSED, "cluster.nodes does not work"},
     [SHARDING] = {DOCTOR_REFUSED, "cluster.nodes does not work, except with cluster.sharding=no"},
+    [STAMPS] = {DOCTOR_WARNING, "subscribers can miss stored events after a failover"},
     [ROUTING] = {DOCTOR_WARNING, "evbus_claim() fails for keys whose slot is migrating"},
     [REPLICAS] = {DOCTOR_REFUSED, "publish.replicas does not work"},
 };
@@ -296,6 +299,9 @@ static bool is_needed(const struct doctor *doctor, const struct right *right)
         return doctor_text(doctor, "cluster.nodes")[0];
     if (right->part == SHARDING)
         return doctor_is_sharded(doctor);
+    if (right->part == STAMPS)
+        return doctor_is_sharded(doctor) && doctor_is_on(doctor, "cluster.stamp") &&
+               doctor_is_on(doctor, "history.enabled");
     if (right->part == ROUTING)
         return doctor_text(doctor, "cluster.nodes")[0] && !doctor_is_sharded(doctor);
     if (right->part == REPLICAS)

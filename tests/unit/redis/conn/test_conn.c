@@ -37,7 +37,7 @@ static void setup_conn(void)
     ck_assert_int_eq(open_redis(), 0);
     evb_password_init(&password);
     client = (struct evb_client){&loop,     &evb_test_log,    &metrics, 10000,
-                                 set.login, {.set = set.tls}, NULL};
+                                 set.login, {.set = set.tls}, NULL,     false};
     client.login.shared = &password;
     ck_assert_int_eq(evb_conn_init(&conn, &client, &type, 1 << 20, NULL), 0);
 }

@@ -70,7 +70,8 @@ static void setup(void)
     evb_log_init(&evb_test_log, "test", 0);
     evb_metrics_init(&metrics);
     server = scripted_start(base);
-    client = (struct evb_client){&loop, &evb_test_log, &metrics, SOON, login, {.set = tls}, NULL};
+    client =
+        (struct evb_client){&loop, &evb_test_log, &metrics, SOON, login, {.set = tls}, NULL, false};
     evb_trunks_init(&trunks, &client, 1 << 20);
     loop.idle = idle;
 }
