@@ -10,6 +10,7 @@ import os
 import sys
 import threading
 from asyncio import _get_running_loop  # unlike get_running_loop(), it raises no costly exception
+from datetime import date
 from enum import Enum, IntFlag
 from typing import Any, AsyncIterator, Callable, Dict, List, Literal, NoReturn, Optional, TypeVar, Union
 
@@ -292,6 +293,7 @@ class Bus:
         flags: Optional[int] = 0,
         *,
         delay: Optional[Seconds] = None,
+        due: Optional[date] = None,
         cause: Optional[Event] = None,
         correlation: Optional[Name] = None,
     ) -> None:
@@ -300,11 +302,11 @@ class Bus:
         It waits only while a full outbox or backlog drains, and lets other threads run meanwhile. It never blocks an
         event loop: there, apublish() waits. The error EPARTIAL names a full receiver that has missed the event.
 
-        With `delay`, in seconds, Redis keeps the event and publishes it later. `cause` is the event that led to this
-        one. It passes on its correlation id and, on any thread, makes this event its follow-up. `correlation` sets
-        that id, and takes precedence over the cause's and over evbus.correlation().
+        With `delay`, in seconds, or `due`, Redis keeps the event and publishes it later. `cause` is the event that led
+        to this one. It passes on its correlation id and, on any thread, makes this event its follow-up. `correlation`
+        sets that id, and takes precedence over the cause's and over evbus.correlation().
         """
-        event = _event(self._handle, event, data, delay, cause, correlation)
+        event = _event(self._handle, event, data, delay, due, cause, correlation)
         bits = as_flags(flags) if flags else 0
         if in_job():
             bits |= Flag.FOLLOW_UP.value
@@ -324,6 +326,7 @@ class Bus:
         flags: Optional[int] = 0,
         *,
         delay: Optional[Seconds] = None,
+        due: Optional[date] = None,
         cause: Optional[Event] = None,
         correlation: Optional[Name] = None,
     ) -> None:
@@ -332,7 +335,7 @@ class Bus:
         Concurrent calls with the same type and flags publish in the order in which they started. Now and then a call
         lets other tasks run after it has published, so a cancelled call may have published its event.
         """
-        event = _event(self._handle, event, data, delay, cause, correlation)
+        event = _event(self._handle, event, data, delay, due, cause, correlation)
         bits = as_flags(flags) | (Flag.FOLLOW_UP.value if in_job() else 0)
         bits |= TRY if _get_running_loop() else NO_WAIT  # only asyncio's loop can wait
         handle = event.handle
@@ -353,6 +356,7 @@ class Bus:
         flags: Optional[int] = 0,
         *,
         delay: Optional[Seconds] = None,
+        due: Optional[date] = None,
         cause: Optional[Event] = None,
         correlation: Optional[Name] = None,
     ) -> Answer[Report]:
@@ -360,7 +364,7 @@ class Bus:
 
         Without Redis, it raises EAWAY, unless Flag.LOCAL_ONLY or the setting bus_mode asks for a local event.
         """
-        event = _event(self._handle, event, data, delay, cause, correlation)
+        event = _event(self._handle, event, data, delay, due, cause, correlation)
 
         def send(one: Any, bits: int) -> Answer[Report]:
             return ask(Report._make, api.evbus_publish_report, self.handle, one, bits | CONFIRM | REPORT_TIMEOUT)
@@ -382,7 +386,7 @@ class Bus:
         """Publish a request; its answer is the reply."""
         timeout_ms = as_timeout_ms(timeout, longest=LONGEST_MS["request_timeout"])
         options = None if timeout_ms is None else f"timeout={timeout_ms}ms"
-        event = _event(self._handle, event, data, None, cause, correlation)
+        event = _event(self._handle, event, data, None, None, cause, correlation)
         answer = self._send(event, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
         answer._request_type = lib.evbus_event_type(event.handle).decode()
         return answer
@@ -686,6 +690,7 @@ def _event(
     event: Union[Name, Event],
     data: object,
     delay: Optional[Seconds],
+    due: Optional[date],
     cause: Optional[Event],
     correlation: Optional[Name],
 ) -> Event:
@@ -698,8 +703,8 @@ def _event(
     if data is not None:
         warn("data", data, "is ignored beside an Event: pass it to Event()")
 
-    if delay is not None:
-        event._set_delay(delay)
+    if delay is not None or due is not None:
+        event._set_delay_or_due(delay, due)
     if cause is not None:
         event._set_cause(cause)
     if correlation is None:

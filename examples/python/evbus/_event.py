@@ -164,12 +164,8 @@ class Event:
         if time is not None:
             api.evbus_event_set_time_us(handle, _microseconds("time", time))
             self._given_time = time
-        if delay is not None and due is not None:
-            raise error(Code.EINVAL, "an event has either a delay or a due time")
-        if delay is not None:
-            self._set_delay(delay)
-        if due is not None:
-            self._set_schedule("due", _microseconds("due", due))
+        if delay is not None or due is not None:
+            self._set_delay_or_due(delay, due)
 
     def _set_text(self, name: str, value: object) -> None:
         getattr(lib, f"evbus_event_set_{name}")(self.handle, as_text(name, value))
@@ -184,8 +180,13 @@ class Event:
         lib.evbus_event_set_cause(self.handle, handle_of("cause", cause))
         self._cause = weakref.ref(cause)
 
-    def _set_delay(self, delay: Seconds) -> None:
-        self._set_schedule("delay", as_milliseconds("delay", delay))
+    def _set_delay_or_due(self, delay: Optional[Seconds], due: Optional[date]) -> None:
+        if delay is not None and due is not None:
+            raise error(Code.EINVAL, "an event has either a delay or a due time")
+        if delay is not None:
+            self._set_schedule("delay", as_milliseconds("delay", delay))
+        if due is not None:
+            self._set_schedule("due", _microseconds("due", due))
 
     def _set_schedule(self, kind: str, value: int) -> None:
         (lib.evbus_event_set_delay if kind == "delay" else api.evbus_event_set_due_us)(self.handle, value)

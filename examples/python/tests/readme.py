@@ -297,6 +297,21 @@ asyncio.run(main())
         route = block("StreamingResponse").replace("(15)", "(0.01)")
         self.assertEqual(self.output(block("bus.lifespan") + route + client), ': heartbeat\n\ndata: "tea"\n\n')
 
+    def test_the_route_keeps_the_exception_of_a_responder_from_the_client(self) -> None:
+        client = """
+import asyncio
+async def main():
+    async with bus.lifespan(app):
+        try:
+            await order("unknown")
+        except HTTPException as response:
+            print(response.status_code, response.detail)
+asyncio.run(main())
+"""
+        done = run(block("bus.lifespan") + client, timeout=120)
+        self.assertEqual(done.stdout, "502 the price is unavailable\n", done.stderr)
+        self.assertRegex(done.stderr, "no price: .*unknown")
+
 
 if __name__ == "__main__":
     unittest.main()

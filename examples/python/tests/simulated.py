@@ -36,6 +36,22 @@ class Controls(unittest.TestCase):
             self.store.idle()
         self.assertEqual(self.seen, [1, 2, 3])
 
+    def test_each_publish_call_takes_a_due_time(self) -> None:
+        self.bus.subscribe("remind", lambda event: self.seen.append(event.data), group="g").wait(30)
+        clock = evbus.Event("clock")
+        self.bus.publish(clock)
+        now = clock.time
+        self.bus.publish("remind", 1, due=now + timedelta(hours=1))
+        asyncio.run(self.bus.apublish("remind", 2, due=now + timedelta(hours=2)))
+        self.bus.publish_report("remind", 3, due=now + timedelta(hours=3)).result(30)
+        self.assertRaisesRegex(evbus.Error, "either a delay or a due", self.bus.publish, "remind", delay=1, due=now)
+
+        self.store.advance(timedelta(minutes=30))
+        for seen in ([], [1], [1, 2]):
+            self.assertEqual(self.seen, seen)
+            self.store.advance(timedelta(hours=1))
+        self.assertEqual(self.seen, [1, 2, 3])
+
     def test_advance_runs_all_retries_of_a_coroutine(self) -> None:
         async def fail(event: evbus.Event) -> None:
             await asyncio.sleep(0.03)
