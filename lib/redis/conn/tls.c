@@ -112,8 +112,10 @@ static const struct {
 } alerts[] = {
     {SSL_R_WRONG_VERSION_NUMBER, "this port speaks no TLS: " EVB_PLAIN_PORT_HINT},
     {SSL_R_PACKET_LENGTH_TOO_LONG, "this port speaks no TLS: " EVB_PLAIN_PORT_HINT},
-    {SSL_R_UNSUPPORTED_PROTOCOL, "the server offers only versions below tls.min.version"},
-    {SSL_R_TLSV1_ALERT_PROTOCOL_VERSION, "the server offers only other versions: tls.min.version"},
+    {SSL_R_UNSUPPORTED_PROTOCOL,
+     "the server offers only versions below tls.min.version, or below the system's minimum"},
+    {SSL_R_TLSV1_ALERT_PROTOCOL_VERSION,
+     "the server offers only other versions: tls.min.version, or the system's minimum"},
     {SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE,
      "no cipher in common, or the server wants a client certificate (tls.cert.file)"},
     {SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED,
@@ -455,7 +457,9 @@ static SSL_CTX *make_context(const struct evb_tls_settings *set)
     SSL_CTX *context = method ? SSL_CTX_new(TLS_client_method()) : NULL;
     if (!context)
         return NULL;
-    SSL_CTX_set_min_proto_version(context, versions[set->min_version]);
+    if (set->overrides_system ||
+        SSL_CTX_get_min_proto_version(context) < versions[set->min_version])
+        SSL_CTX_set_min_proto_version(context, versions[set->min_version]);
     SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_COMPRESSION);
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                                   SSL_MODE_RELEASE_BUFFERS);

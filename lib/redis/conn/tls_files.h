@@ -18,6 +18,7 @@ struct ssl_ctx_st;
 struct evb_tls_settings { /* borrowed texts, "" for none */
     bool enabled;
     int verify, min_version;
+    bool overrides_system; /* min_version was chosen, so it may be below the system's */
     const char *ca_file, *ca_dir, *cert_file, *key_file;
     const char *server_name; /* as evb_tls_names.server; "": the connection has names */
     /* PEM text, or NULL. A setting has either its text or its file. */

@@ -6,6 +6,8 @@
 #include "harness/suite.h"
 #include "harness/until.h"
 #include <jansson.h>
+#include <openssl/conf.h>
+#include <openssl/ssl.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -230,6 +232,52 @@ START_TEST(kept_out)
 }
 END_TEST
 
+static const struct {
+    const char *minimum, *offered, *settings;
+    bool connects;
+} policies[] = {
+    {"TLSv1.3", "TLSv1.2", "tls.ca.file=CA", false},
+    {"TLSv1.3", "TLSv1.3", "tls.ca.file=CA", true},
+    {"TLSv1.3", "TLSv1.2", "tls.ca.file=CA tls.min.version=1.2", true},
+    {"TLSv1", "TLSv1.2", "tls.ca.file=CA", true},
+};
+
+/* OpenSSL has already read its configuration, so this loads the policy as a program would. */
+static void set_system_minimum(const char *version)
+{
+    char path[128];
+    snprintf(path, sizeof path, "%s/policy.cnf", suite_folder());
+    FILE *file = fopen(path, "we");
+    ck_assert_ptr_nonnull(file);
+    fprintf(file,
+            "openssl_conf = init\n[init]\nssl_conf = ssl\n[ssl]\nsystem_default = policy\n"
+            "[policy]\nMinProtocol = %s\n",
+            version);
+    ck_assert_int_eq(fclose(file), 0);
+    ck_assert_int_eq(OPENSSL_init_ssl(OPENSSL_INIT_LOAD_CONFIG, NULL), 1);
+    ck_assert_int_eq(CONF_modules_load_file(path, NULL, 0), 1);
+}
+
+START_TEST(default_version_keeps_the_system_policy)
+{
+    char lines[64];
+    snprintf(lines, sizeof lines, "tls-protocols %s", policies[_i].offered);
+    server = server_plan_tls(&of_server, ca.cert, lines);
+    server_run(server);
+    set_system_minimum(policies[_i].minimum);
+
+    evbus *bus = open_tls(policies[_i].settings);
+    if (policies[_i].connects) {
+        expect_connected(bus, SOON);
+    } else {
+        expect_stat(bus, "connect_errors", 1, SOON);
+        expect_health(bus, "last_error", "the system's minimum");
+    }
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
 /* ---- passwords that change ---- */
 
 static void write_password(const char *password)
@@ -392,6 +440,8 @@ int main(int argc, char **argv)
     tcase_add_checked_fixture(tests, setup, NULL);
     tcase_add_loop_test(tests, let_in, 0, sizeof ways / sizeof ways[0]);
     tcase_add_loop_test(tests, kept_out, 0, sizeof refusals / sizeof refusals[0]);
+    tcase_add_loop_test(tests, default_version_keeps_the_system_policy, 0,
+                        sizeof policies / sizeof policies[0]);
     tcase_add_test(tests, password_rotates);
     tcase_add_test(tests, many_both_ways);
     tcase_add_loop_test(tests, large, 0, 4);
