@@ -190,6 +190,9 @@ const char *evbus_config_get(const evbus_config *config, const char *key);
 int evbus_config_load_env(evbus_config *config, const char *prefix);
 /* The same for a runtime with its own environment: "NAME=value" strings, followed by NULL. */
 int evbus_config_load_vars(evbus_config *config, const char *prefix, const char *const *vars);
+/* Reads `vars`, or the environment if that is NULL, after the program's settings and files. If these
+ * name a server or ask for none, it skips the variables that may describe another one. */
+int evbus_config_inherit_env(evbus_config *config, const char *const *vars);
 int evbus_config_load_file(evbus_config *config, const char *path); /* lines "key = value" */
 /* For passwords that expire: `fn` is called on the bus's loop before each connection, instead of
  * redis.password and redis.password.file. It must not block. NULL: the settings count again. */

@@ -404,9 +404,10 @@ private:
 class evbus::bus
 {
 public:
-    /* With the settings of the environment; with these alone; or the handle that C has opened. */
-    bus() : raw_(open(nullptr)) {}
-    explicit bus(const settings &settings) : raw_(open(&settings)) {}
+    /* With the environment's settings; with these above them, as evbus_config_inherit_env() combines
+     * both; or with the handle that C has opened. */
+    bus() : raw_(open({})) {}
+    explicit bus(const settings &settings) : raw_(open(settings)) {}
     bus(std::initializer_list<settings::value_type> settings) : bus(evbus::settings(settings)) {}
     explicit bus(::evbus *owned) noexcept : raw_(owned) {}
     ::evbus *raw() const noexcept { return raw_.get(); }
@@ -538,15 +539,13 @@ private:
                 view(options).find("claim=") != types.npos};
     }
 
-    static ::evbus *open(const settings *settings)
+    static ::evbus *open(const settings &settings)
     {
         const std::unique_ptr<evbus_config, freeing<evbus_config_free>> config(
             checked(evbus_config_new()));
-        if (!settings)
-            checked(evbus_config_load_env(config.get(), nullptr));
-        else
-            for (const auto &[key, value] : *settings)
-                checked(evbus_config_set(config.get(), text(key), text(value)));
+        for (const auto &[key, value] : settings)
+            checked(evbus_config_set(config.get(), text(key), text(value)));
+        checked(evbus_config_inherit_env(config.get(), nullptr));
         return checked(evbus_open(config.get()));
     }
 

@@ -25,9 +25,10 @@ import (
 )
 
 // Config describes a bus. Settings take precedence over the environment, and the environment over File.
+// If Settings or File name a server, or ask for none, variables that may describe another one are ignored.
 type Config struct {
 	Settings  map[string]string // see "man 5 evbus_config"; a duration has one unit: "90s", not "1m30s"
-	Env       bool              // read variables such as EVBUS_REDIS_URL
+	Env       bool              // read all variables even then, including aliases such as REDIS_PASSWORD
 	EnvPrefix string            // also read variables with this prefix, such as "SHOP_"; implies Env
 	File      string            // a file with lines "key = value"
 
@@ -99,6 +100,9 @@ func (c Config) with(f func(*C.evbus_config) error) error {
 			return &Error{ErrInvalid, fmt.Sprintf("the setting %q has a NUL byte", key)}
 		}
 		load(func() C.int { return C.evbus_config_set(config, text(key), text(value)) })
+	}
+	if !c.Env && c.EnvPrefix == "" {
+		load(func() C.int { return C.evbus_config_inherit_env(config, nil) })
 	}
 	if err != nil {
 		return err

@@ -36,10 +36,10 @@ type Bus struct {
 	raw *C.evbus     // nil after Close
 }
 
-// Open opens a bus with the settings of "man 5 evbus_config", or with those of the environment, such
-// as EVBUS_REDIS_URL, if settings is nil. It does not wait for Redis: see Wait. Config combines both.
+// Open opens a bus with the settings of "man 5 evbus_config", which may be nil, and with those of the
+// environment, such as EVBUS_REDIS_URL: see Config. It does not wait for Redis: see Wait.
 func Open(settings map[string]string) (*Bus, error) {
-	return Config{Settings: settings, Env: settings == nil}.Open()
+	return Config{Settings: settings}.Open()
 }
 
 func (b *Bus) free() {

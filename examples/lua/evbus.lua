@@ -21,7 +21,7 @@ evbus_config *evbus_config_new(void);
 void evbus_config_free(evbus_config *config);
 int evbus_config_set(evbus_config *config, const char *key, const char *value);
 const char *evbus_config_get(const evbus_config *config, const char *key);
-int evbus_config_load_env(evbus_config *config, const char *prefix);
+int evbus_config_inherit_env(evbus_config *config, const char *const *vars);
 evbus *evbus_open(const evbus_config *config);
 void evbus_free(evbus *bus);
 int evbus_close(evbus *bus, int timeout_ms);
@@ -802,19 +802,16 @@ local function warn_of_settings(settings)
     end
 end
 
---- Opens a bus with a Redis URL or a table of the settings of evbus_config(5). Only without either does it read the
--- environment. Warnings go to standard error unless log.stderr is "no".
+--- Opens a bus with a Redis URL or a table of the settings of evbus_config(5), above those of the environment.
+-- Warnings go to standard error unless log.stderr is "no".
 function evbus.open(settings, extra)
     if type(settings) == "string" then
         settings = { ["redis.url"] = settings }
     end
     settings = not is_null(settings) and settings
     local config = ffi.gc(lib.evbus_config_new(), lib.evbus_config_free)
-    if settings or not os.getenv("EVBUS_LOG_STDERR") then
+    if not os.getenv("EVBUS_LOG_STDERR") then
         lib.evbus_config_set(config, "log.stderr", "yes")
-    end
-    if not settings and lib.evbus_config_load_env(config, nil) < 0 then
-        return failed()
     end
     settings = given(settings, "the settings")
     for key, value in pairs(settings) do
@@ -822,6 +819,9 @@ function evbus.open(settings, extra)
         if lib.evbus_config_set(config, name, text(value, "the value of " .. name)) < 0 then
             return failed()
         end
+    end
+    if lib.evbus_config_inherit_env(config, nil) < 0 then
+        return failed()
     end
 
     is_logging = is_logging or is_yes[ffi.string(lib.evbus_config_get(config, "log.stderr")):lower()]

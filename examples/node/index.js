@@ -19,7 +19,7 @@ const { correlated, currentCorrelation, withCorrelation } = require('./correlati
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
 const { deliveryOf, Event, letterHandle, readEvents } = require('./event.js');
 const { currentInput } = require('./inputs.js');
-const { ERROR, toLog, toWarn, WARNING } = require('./log.js');
+const { ERROR, toLog, toWarn } = require('./log.js');
 const { reword } = require('./messages.js');
 const { C, check, ECLOSED, EvbusError, takeText, waitFor } = require('./native.js');
 const { openBus } = require('./open.js');
@@ -161,18 +161,6 @@ class Bus {
     if (logger !== undefined || !logsToStderr) this.#answers.logTo(log, logger === null);
 
     for (const warning of warnings) this.#warn(...warning);
-    if (
-      settings &&
-      env === undefined &&
-      process.env.EVBUS_REDIS_URL &&
-      this.mode === 'local-only' &&
-      logsWarnings
-    )
-      log(
-        WARNING,
-        'this bus has no Redis, because new Bus(settings) ignores EVBUS_REDIS_URL: use ' +
-          'new Bus(settings, { env: true }), or { env: false } if that is intended',
-      );
   }
 
   get handle() {

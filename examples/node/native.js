@@ -20,6 +20,7 @@ int evbus_config_set(evbus_config *config, const char *key, const char *value);
 const char *evbus_config_get(const evbus_config *config, const char *key);
 int evbus_config_load_env(evbus_config *config, const char *prefix);
 int evbus_config_load_vars(evbus_config *config, const char *prefix, const char *const *vars);
+int evbus_config_inherit_env(evbus_config *config, const char *const *vars);
 int evbus_config_load_file(evbus_config *config, const char *path);
 char *evbus_config_dump(const evbus_config *config);
 

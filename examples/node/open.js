@@ -50,8 +50,8 @@ function environment() {
  * @param {Pick<import('./evbus.js').BusOptions, 'env' | 'file'>} sources
  * @param {import('./log.js').Warn} warn
  */
-function openBus(settings, { env = !settings, file }, warn) {
-  if (!settings && (env === null || env === ''))
+function openBus(settings, { env = settings ? undefined : true, file }, warn) {
+  if (env === null || env === '')
     warn('env', env, 'counts as false, so the environment is ignored; pass true or false');
   if (env === 'false') warn('env', env, 'is a prefix, so the environment is read; pass true or false');
 
@@ -65,6 +65,11 @@ function openBus(settings, { env = !settings, file }, warn) {
     }
     for (const [key, value] of givenEntries(settings))
       check(C.evbus_config_set(config, text('a setting', key), toValue(key, value, takesAnyText, warn)));
+    if (env === undefined) {
+      if (!isMainThread) check(C.evbus_config_inherit_env(config, null));
+      check(C.evbus_config_inherit_env(config, environment()));
+    }
+
     const isOn = (/** @type {string} */ key) => isYes(C.evbus_config_get(config, key));
     const usesTls = isOn('tls.enabled') || isOn('sentinel.tls');
     if (extraCas && usesTls && C.evbus_config_get(config, 'tls.ca.extra') === '')

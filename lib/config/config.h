@@ -73,13 +73,11 @@ enum evb_cfg_warning {
     EVB_WARNING_JOINED,  /* a value seems to contain the next setting */
     EVB_WARNING_QUOTES,  /* double quotes have become part of a name or prefix */
 
-    EVB_WARNING_ALIAS_MODE,     /* an unprefixed alias overrides whether Redis is used */
-    EVB_WARNING_ALIAS_SERVER,   /* or a file's server */
-    EVB_WARNING_ALIAS_TLS,      /* or a file's TLS */
-    EVB_WARNING_OTHER_PASSWORD, /* the password is from a source that names another server */
-    EVB_WARNING_OTHER_DATABASE, /* likewise the database, or an alias's port */
-    EVB_WARNING_PEM,            /* PEM text is ignored: TLS is off, or a file replaces it */
-    EVB_WARNING_NO_REDIS,       /* readiness requires Redis, but none is configured */
+    EVB_WARNING_ALIAS_MODE,   /* an unprefixed alias overrides whether Redis is used */
+    EVB_WARNING_ALIAS_SERVER, /* or a file's server */
+    EVB_WARNING_ALIAS_TLS,    /* or a file's TLS */
+    EVB_WARNING_PEM,          /* PEM text is ignored: TLS is off, or a file replaces it */
+    EVB_WARNING_NO_REDIS,     /* readiness requires Redis, but none is configured */
     EVB_WARNING_COUNT
 };
 const char *evb_config_warning(const evbus_config *config,

@@ -208,6 +208,8 @@ int evb_config_check(const evbus_config *config)
     int rc = exclude_check(config);
     if (rc == 0)
         rc = consumer_check(config);
+    if (rc == 0)
+        rc = evb_config_check_sources(config);
     if (rc != 0 || !evb_config_wants_redis(config))
         return rc;
     rc = outbox_check(config);

@@ -1,8 +1,8 @@
 /*
- * config_conflicts.c - warns if another program's variable overrides the bus's own settings, if
- * one server gets the password or database of another, if PEM text is ignored, or if a name has
- * kept its double quotes. A warning names origins, never values. Called by config_load.c after each
- * change.
+ * config_conflicts.c - compares the sources of settings. A bus does not open if one server would
+ * get the password or database of another, or if another program's variable turns off Redis or TLS.
+ * Other overrides by such variables, ignored PEM text and double quotes in names cause warnings,
+ * which config_load.c renews after each change. A message names origins, never values.
  */
 #include "base/alloc.h"
 #include "base/ascii.h"
@@ -15,6 +15,12 @@
 #include <string.h>
 
 enum { WARNING_TEXT = 800 };
+
+/* The origin "set", which dumps show, would say nothing in a message. */
+static const char *shown(const char *origin)
+{
+    return strcmp(origin, "set") == 0 ? "the program" : origin;
+}
 
 /* ---- servers ---- */
 
@@ -104,20 +110,34 @@ static void check_setting(const evbus_config *config, enum evb_cfg id, char *out
                           evb_config_origin(binding_file(config), id));
 }
 
+/* Accepts NULL for `source`. */
+static void check_turned_off(const evbus_config *config, const evbus_config *source, char *out)
+{
+    if (!out[0] && evb_config_is_local(config) &&
+        comes_from(config, EVB_LAYER_ALIAS, EVB_CFG_BUS_MODE) && server_origin(source) &&
+        evb_config_wants_redis(source))
+        snprintf(out, WARNING_TEXT,
+                 "%s turns Redis off, although %s names a server: set EVBUS_BUS_MODE to hybrid, "
+                 "or to local-only if that is intended",
+                 evb_config_origin(config, EVB_CFG_BUS_MODE), shown(server_origin(source)));
+}
+
 static void check_mode(const evbus_config *config, char *out)
 {
-    const evbus_config *sources[] = {config->layers[EVB_LAYER_ENV], binding_file(config)};
-    bool is_turned_off =
-        evb_config_is_local(config) && comes_from(config, EVB_LAYER_ALIAS, EVB_CFG_BUS_MODE);
-
-    for (size_t i = 0; i < EVB_COUNT(sources) && is_turned_off && !out[0]; i++)
-        if (server_origin(sources[i]) && evb_config_wants_redis(sources[i]))
-            snprintf(
-                out, WARNING_TEXT,
-                "%s turns Redis off, although %s names a server: set EVBUS_BUS_MODE to hybrid, "
-                "or to local-only if that is intended",
-                evb_config_origin(config, EVB_CFG_BUS_MODE), server_origin(sources[i]));
+    check_turned_off(config, config->layers[EVB_LAYER_ENV], out);
+    check_turned_off(config, binding_file(config), out);
     check_setting(config, EVB_CFG_BUS_MODE, out);
+}
+
+/* REDIS_ENABLED may be a cache's switch, whereas ENABLE_REDIS_EVENTS is meant for a bus. */
+static void check_shared_switch(const evbus_config *config, char *out)
+{
+    if (config->values[EVB_CFG_BUS_MODE].rank / 2 != EVB_LAYER_ALIAS ||
+        strcmp(evb_config_origin(config, EVB_CFG_BUS_MODE), "REDIS_ENABLED") != 0 ||
+        evb_config_uses_memory(config))
+        return;
+    for (int layer = EVB_LAYER_CODE; layer > EVB_LAYER_ALIAS; layer--)
+        check_turned_off(config, config->layers[layer], out);
 }
 
 static void check_server(const evbus_config *config, char *out)
@@ -142,6 +162,20 @@ static void check_tls(const evbus_config *config, char *out)
     if (evb_config_number(config, EVB_CFG_TLS_ENABLED) &&
         !evb_config_is_set(config, EVB_CFG_TLS_CA_PEM))
         check_setting(config, EVB_CFG_TLS_CA_FILE, out);
+}
+
+/* A higher URL decides on TLS by itself, and a socket needs none. */
+static void check_downgrade(const evbus_config *config, char *out)
+{
+    if (!out[0] && alias_overrides(config, EVB_CFG_TLS_ENABLED) &&
+        !evb_config_number(config, EVB_CFG_TLS_ENABLED) &&
+        config->values[EVB_CFG_REDIS_URL].rank / 2 <= EVB_LAYER_ALIAS &&
+        evb_config_server_setting(config) != EVB_CFG_REDIS_PATH)
+        snprintf(out, WARNING_TEXT,
+                 "%s turns off the TLS that %s asks for: unset that variable, or set "
+                 "EVBUS_TLS_ENABLED to yes, or to no if that is intended",
+                 evb_config_origin(config, EVB_CFG_TLS_ENABLED),
+                 evb_config_origin(binding_file(config), EVB_CFG_TLS_ENABLED));
 }
 
 /* ---- PEM text ---- */
@@ -194,16 +228,16 @@ static void check_owner(const evbus_config *config, enum evb_cfg id, char *out)
         return;
     snprintf(out, WARNING_TEXT,
              "%s (%s) belongs to one server (%s), but is used for another (%s): give the "
-             "server, its password and its database in one source",
-             evbus_config_key((int)id), evb_config_origin(config, id), server_origin(owner),
-             evb_config_origin(config, server));
+             "server, its password and its database in one source, or set auth.shared=yes",
+             evbus_config_key((int)id), shown(evb_config_origin(config, id)),
+             shown(server_origin(owner)), shown(evb_config_origin(config, server)));
 }
 
 /* REDIS_HOST and REDIS_PORT override REDIS_URL within one layer, which check_owner() cannot see. */
-static void check_url_password(const evbus_config *config, char *out)
+static void check_url_password(const evbus_config *config, enum evb_cfg password, char *out)
 {
-    if (out[0] || !evb_config_is_set(config, EVB_CFG_REDIS_PASSWORD) ||
-        !comes_from(config, EVB_ALIAS_URL, EVB_CFG_REDIS_PASSWORD) ||
+    if (out[0] || !evb_config_is_set(config, password) ||
+        !comes_from(config, EVB_ALIAS_URL, password) ||
         evb_config_server_setting(config) != EVB_CFG_REDIS_HOST)
         return;
     enum evb_cfg id = find_server_difference(config, config->layers[EVB_ALIAS_URL]);
@@ -211,17 +245,24 @@ static void check_url_password(const evbus_config *config, char *out)
         snprintf(out, WARNING_TEXT,
                  "%s sends the password of %s to another %s: unset one of them, or put the bus's "
                  "server and password in EVBUS_REDIS_URL",
-                 evb_config_origin(config, id), evb_config_origin(config, EVB_CFG_REDIS_PASSWORD),
+                 shown(evb_config_origin(config, id)), evb_config_origin(config, password),
                  id == EVB_CFG_REDIS_PORT ? "port" : "host");
+}
+
+/* The setting that has the password. The word in redis://word@host may be one. */
+static enum evb_cfg password_setting(const evbus_config *config)
+{
+    if (evb_config_is_set(config, EVB_CFG_REDIS_PASSWORD_FILE))
+        return EVB_CFG_REDIS_PASSWORD_FILE;
+    return evb_config_user_warning(config) ? EVB_CFG_REDIS_USERNAME : EVB_CFG_REDIS_PASSWORD;
 }
 
 static void check_password(const evbus_config *config, char *out)
 {
-    bool has_file = evb_config_is_set(config, EVB_CFG_REDIS_PASSWORD_FILE);
-
-    check_owner(config, has_file ? EVB_CFG_REDIS_PASSWORD_FILE : EVB_CFG_REDIS_PASSWORD, out);
-    if (!has_file)
-        check_url_password(config, out);
+    if (!config->password_fn) {
+        check_owner(config, password_setting(config), out);
+        check_url_password(config, password_setting(config), out);
+    }
     if (evb_config_server_setting(config) == EVB_CFG_SENTINEL_HOSTS)
         check_owner(config, EVB_CFG_SENTINEL_PASSWORD, out);
 }
@@ -255,6 +296,22 @@ static void check_quotes(const evbus_config *config, char *out)
     }
 }
 
+int evb_config_check_sources(const evbus_config *config)
+{
+    char text[WARNING_TEXT] = "";
+    bool has_server = evb_config_wants_redis(config) && !evb_config_uses_memory(config);
+
+    check_shared_switch(config, text);
+    if (has_server)
+        check_downgrade(config, text);
+    if (has_server && !evb_config_number(config, EVB_CFG_AUTH_SHARED)) {
+        check_password(config, text);
+        check_database_and_port(config, text);
+    }
+    evb_text_tame(text);
+    return text[0] ? evb_fail(EVBUS_EINVAL, "%s", text) : 0;
+}
+
 int evb_config_find_conflicts(evbus_config *draft)
 {
     static const struct {
@@ -264,8 +321,6 @@ int evb_config_find_conflicts(evbus_config *draft)
     } checks[] = {{EVB_WARNING_ALIAS_MODE, check_mode},
                   {EVB_WARNING_ALIAS_SERVER, check_server},
                   {EVB_WARNING_ALIAS_TLS, check_tls},
-                  {EVB_WARNING_OTHER_PASSWORD, check_password},
-                  {EVB_WARNING_OTHER_DATABASE, check_database_and_port},
                   {EVB_WARNING_PEM, check_pem},
                   {EVB_WARNING_QUOTES, check_quotes}};
     bool wants_redis = evb_config_wants_redis(draft);

@@ -29,6 +29,13 @@ struct env_layer {
     enum evb_cfg_layer layer;
     const char *prefix;
     bool by_key, by_alias;
+    bool skips_connection;
+};
+
+enum env_scope {
+    ENV_ALL,
+    ENV_OWN,            /* only variables of EVBUS_ */
+    ENV_OWN_BUT_SERVER, /* of these, none that describe a connection */
 };
 
 /* The draft replaces the settings, unless there is an error. Frees it. */
@@ -163,6 +170,8 @@ static int env_load(evbus_config *draft, const char *const *vars, const struct e
 {
     for (int i = 0; i < EVB_CFG_COUNT; i++) {
         enum evb_cfg id = (enum evb_cfg)i;
+        if (layer->skips_connection && id >= EVB_CFG_REDIS_URL && id <= EVB_CFG_TLS_MIN_VERSION)
+            continue;
         char name[NAME_ROOM];
         const char *alias = layer->by_alias ? evb_config_aliases(id) : "";
         const char *value = layer->by_key ? env_by_key(vars, id, layer->prefix, name) : NULL;
@@ -317,12 +326,12 @@ static bool prefix_good(const char *prefix)
 }
 
 static int load_env(const char *call, evbus_config *config, const char *const *vars,
-                    const char *prefix)
+                    const char *prefix, enum env_scope scope)
 {
     const struct env_layer layers[] = {
-        {EVB_LAYER_ENV, OWN_PREFIX, true, false},
-        {EVB_LAYER_PREFIX, prefix, true, true},
-        {EVB_LAYER_ALIAS, "", false, true},
+        {EVB_LAYER_ENV, OWN_PREFIX, true, false, scope == ENV_OWN_BUT_SERVER},
+        {EVB_LAYER_PREFIX, prefix, true, true, false},
+        {EVB_LAYER_ALIAS, scope == ENV_ALL ? "" : NULL, false, true, false},
     };
     struct evb_failure before = evb_failure_keep();
     struct evb_buf foreign;
@@ -342,7 +351,7 @@ static int load_env(const char *call, evbus_config *config, const char *const *v
     for (size_t i = 0; i < EVB_COUNT(layers) && !error; i++)
         if (layers[i].prefix)
             error = env_load(draft, vars, &layers[i], &foreign);
-    if (!error)
+    if (!error && scope == ENV_ALL)
         error = fallbacks_load(draft, vars, "", &foreign);
     if (!error && prefix)
         error = fallbacks_load(draft, vars, prefix, &foreign);
@@ -369,14 +378,57 @@ static int note_env_result(evbus_config *config, int error)
 
 int evbus_config_load_env(evbus_config *config, const char *prefix)
 {
-    return note_env_result(config, load_env(__func__, config, NULL, prefix));
+    return note_env_result(config, load_env(__func__, config, NULL, prefix, ENV_ALL));
 }
 
 int evbus_config_load_vars(evbus_config *config, const char *prefix, const char *const *vars)
 {
-    return note_env_result(config, vars ? load_env(__func__, config, vars, prefix)
+    return note_env_result(config, vars ? load_env(__func__, config, vars, prefix, ENV_ALL)
                                         : evb_fail(EVBUS_EINVAL, "%s: vars is NULL", __func__));
 }
+
+/* ---- the environment of a program that has its own settings ---- */
+
+/* A port alone names a server on this machine. */
+static bool selects_server(enum evb_cfg id)
+{
+    return evb_config_names_server(id) || id == EVB_CFG_REDIS_PORT;
+}
+
+/* Whether a source names a server or asks for none, as an empty URL does. Accepts NULL. */
+static bool decides_on_server(const evbus_config *source)
+{
+    for (enum evb_cfg id = EVB_CFG_REDIS_URL; source && id <= EVB_CFG_CLUSTER_NODES; id++)
+        if (selects_server(id) && source->values[id].given)
+            return true;
+    return source && (source->values[EVB_CFG_REDIS_URL].rank || evb_config_is_local(source));
+}
+
+static bool own_variables_name_server(const char *const *vars)
+{
+    char name[NAME_ROOM];
+
+    for (enum evb_cfg id = EVB_CFG_REDIS_URL; id <= EVB_CFG_CLUSTER_NODES; id++)
+        if (selects_server(id) && env_by_key(vars, id, OWN_PREFIX, name))
+            return true;
+    return false;
+}
+
+static enum env_scope inherited_scope(const evbus_config *config, const char *const *vars)
+{
+    if (decides_on_server(config->layers[EVB_LAYER_CODE]))
+        return own_variables_name_server(vars) ? ENV_OWN_BUT_SERVER : ENV_OWN;
+    return decides_on_server(config->layers[EVB_LAYER_FILE]) ? ENV_OWN : ENV_ALL;
+}
+
+int evbus_config_inherit_env(evbus_config *config, const char *const *vars)
+{
+    enum env_scope scope = config ? inherited_scope(config, vars) : ENV_ALL;
+
+    return note_env_result(config, load_env(__func__, config, vars, NULL, scope));
+}
+
+/* ---- files and single settings ---- */
 
 /* 'it''s', undone in place; NULL if it does not end, or more than a comment follows. */
 static char *quoted_value(char *text)

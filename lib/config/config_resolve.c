@@ -270,8 +270,6 @@ const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning 
         !evb_config_format_default(config, EVB_CFG_KEY_PREFIX) && evb_config_wants_redis(config);
     if (which == EVB_WARNING_VERIFY)
         return verify_warning(config);
-    if (which == EVB_WARNING_OTHER_PASSWORD && config->password_fn)
-        return NULL;
     if (which == EVB_WARNING_MASTER)
         return master_warning(config);
     if (which == EVB_WARNING_NO_REDIS)

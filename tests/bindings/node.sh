@@ -7,7 +7,8 @@ B=$(realpath "${B:-build}")
 here=$B/languages/node
 tools=(eslint@9.9.1 @eslint/js@9.9.1 prettier@3.10.3 typescript@7.1.2 @types/node@20.9.5)
 tools+=(@opentelemetry/api@1.9.0 @opentelemetry/sdk-trace-node@2.12.1)
-export EVBUS_LIBRARY=$B/libevbus.so.0 EVBUS_FFI_H=$B/evbus-ffi.h
+unset "${!EVBUS_@}" "${!REDIS_@}" # of whoever runs this
+export EVBUS_LIBRARY=$B/libevbus.so.0 EVB_TEST_FFI_H=$B/evbus-ffi.h
 
 install_once() { # install_once FOLDER FILE [PACKAGE...]: again when the file has changed
     [ "$1/npm.ok" -nt "$2" ] ||

@@ -81,9 +81,9 @@ production_settings() { sed -nE 's/^#?([a-z.]+ *= )/\1/p' examples/deploy/produc
 
 production_loads() { env -i "$B/evbus" -q --config <(production_settings) config dump; }
 
-production_takes_another_host() {
-    env -i EVBUS_REDIS_HOST=redis.example "$B/evbus" -q --config examples/deploy/production.conf config dump >"$work/dump" &&
-        ! grep 'belongs to one server' "$work/dump"
+production_takes_another_host() { # a conflict of sources would be reported before the missing password file
+    sed "s|/run/secrets/|$work/|" examples/deploy/production.conf >"$work/production.conf"
+    env -i EVBUS_REDIS_PATH="$work/socket" "$B/evbus" --config "$work/production.conf" health 2>&1 | grep "$work/redis-password"
 }
 
 checklist_explains_production() {

@@ -19,7 +19,7 @@ test('version, functions and error codes are those of the library', () => {
   const { version } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'));
   const library = koffi.load(process.env.EVBUS_LIBRARY ?? 'libevbus.so.0');
   assert.equal(version, library.func('const char *evbus_version(void)')());
-  const header = readFileSync(process.env.EVBUS_FFI_H ?? '../../build/evbus-ffi.h', 'utf8')
+  const header = readFileSync(process.env.EVB_TEST_FFI_H ?? '../../build/evbus-ffi.h', 'utf8')
     .replace(/long long/g, 'int64_t')
     .replace(/unsigned long/g, 'size_t')
     .replace(/\s+/g, ' ');

@@ -93,14 +93,12 @@ test('the event that crashes a durable subscription is found, and the tool passe
   await bus.close();
 });
 
-test('ignoring EVBUS_REDIS_URL is warned of, without showing the URL', async () => {
+test('a bus with settings reads EVBUS_REDIS_URL unless env is false', async () => {
   const url = `unix://${redis.settings['redis.path']}`;
   const program = `
     for (const env of [undefined, false, true]) console.log(new Bus({}, { env }).mode === 'local-only');`;
-  const { stdout, stderr } = await run(program, { EVBUS_REDIS_URL: url });
-  assert.equal(stdout, 'true\ntrue\nfalse\n');
-  assert.equal(stderr.match(/ignores EVBUS_REDIS_URL.*env: true/g).length, 1);
-  assert.ok(!stderr.includes(redis.folder));
+  const { stdout } = await run(program, { EVBUS_REDIS_URL: url });
+  assert.equal(stdout, 'false\ntrue\nfalse\n');
 });
 
 test('a crash in a handler counts as an attempt, and an exit does not', async () => {

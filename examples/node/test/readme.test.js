@@ -32,7 +32,6 @@ function run(...parts) {
     ...process.env,
     EVBUS_REDIS_URL: `unix://${redis.settings['redis.path']}`,
     EVBUS_REQUEST_TIMEOUT: '30s',
-    EVBUS_FFI_H: undefined,
   };
   return promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program], {
     env,

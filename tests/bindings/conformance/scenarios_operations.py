@@ -132,6 +132,21 @@ def settings_come_from_a_file_or_a_prefix(run: Run) -> None:
     same(peer.started("s", 2), ["file", "env"], "events under the configured key prefix")
 
 
+@scenario("data")
+def the_environment_completes_the_settings(run: Run) -> None:
+    peer = run.peer()
+    peer.subscribe("s", "task")
+    prefix = {"EVBUS_KEY_PREFIX": run.prefix}
+    server = {"EVBUS_REDIS_PATH": str(run.server.socket)}
+    cache = {"REDIS_URL": f"unix://{run.folder}/cache?db=1"}
+    run.subject("key.prefix=", "redis.path=", environment={**prefix, **server}).publish("task", ["inherited"])
+    same(peer.started("s", 1), ["inherited"], "events through the environment's server")
+
+    own = run.subject("key.prefix=", "redis.path=", f"redis.url=unix://{run.server.socket}", environment={**prefix, **cache})
+    own.publish("task", ["own"])
+    same(peer.started("s", 2), ["inherited", "own"], "events through the program's server")
+
+
 @scenario("reconnect")
 def reconnect_revives_a_bus_that_gave_up(run: Run) -> None:
     run.server.call("ACL", "SETUSER", run.name, "on", ">secret", "~*", "&*", "+@all")

@@ -8,11 +8,11 @@ START_TEST(port_variable_redirects_the_password)
     struct server *meant = server_start_tcp("requirepass x");
     struct server *other = server_start_tcp("requirepass x");
     const char *url = text_of("redis://:x@127.0.0.1:%d", meant->port);
-    log_watch(NULL);
     setenv("REDIS_URL", url, 1);
     setenv("REDIS_PORT", text_of("%d", other->port), 1);
-    expect_working(evbus_open_env(NULL, NULL));
-    ck_assert_int_eq(log_warnings("REDIS_PORT sends the password of REDIS_URL"), 1);
+    ck_assert_ptr_null(evbus_open_env(NULL, NULL));
+    expect_text(evbus_last_error(), "REDIS_PORT sends the password of REDIS_URL");
+    expect_text(DOCTOR(1, "-q"), "REDIS_PORT sends the password of REDIS_URL");
 
     server_free(other);
     if (_i)
@@ -20,7 +20,7 @@ START_TEST(port_variable_redirects_the_password)
     else
         setenv("EVBUS_REDIS_URL", url, 1);
     expect_working(evbus_open_env(NULL, NULL));
-    ck_assert_int_eq(log_warnings("REDIS_PORT sends the password of REDIS_URL"), 1);
+    expect_text(DOCTOR(0, "order.paid"), "connected");
     server_free(meant);
 }
 END_TEST

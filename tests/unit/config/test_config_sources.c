@@ -1,5 +1,5 @@
 /* test_config_sources.c - a file, the environment and code together: the order in which they are
- * loaded does not matter, and conflicts between them cause warnings. */
+ * loaded does not matter, and conflicts between them cause errors or warnings. */
 #include "config/config.h"
 #include "harness/must.h"
 #include "harness/suite.h"
@@ -210,21 +210,15 @@ static const struct {
     {"sentinel.hosts=a", "REDIS_HOST=a", "REDIS_HOST overrides the server", "conf:1"},
     {"redis.url=redis://a/1", "REDIS_DB=2", "REDIS_DB overrides redis.db", "conf:1"},
     {"redis.url=redis://a", "REDIS_URL=redis://a/2", "REDIS_URL overrides redis.db", "conf:1"},
-    {"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://b:1", "redis.port (REDIS_URL)", "EVBUS_REDIS_HOST"},
-    {"", "EVBUS_REDIS_PORT=1 REDIS_URL=redis://:p@b", "password (REDIS_URL)", "EVBUS_REDIS_PORT"},
-    {"redis.url=rediss://a", "REDIS_URL=redis://a", "REDIS_URL overrides tls.enabled", "conf:1"},
-    {"redis.host=a tls.enabled=yes", "REDIS_SSL=0", "REDIS_SSL overrides tls.enabled", "conf:2"},
+    {"redis.host=a tls.enabled=no", "REDIS_SSL=1", "REDIS_SSL overrides tls.enabled", "conf:2"},
+    {"redis.url=rediss://a", "REDIS_URL=unix:///s", "REDIS_URL overrides tls.enabled", "conf:1"},
+    {"", "EVBUS_REDIS_URL=redis://a ENABLE_REDIS_EVENTS=0", "turns Redis off", "EVBUS_REDIS_URL"},
+    {"", "EVBUS_REDIS_URL=memory:// REDIS_ENABLED=0", "turns Redis off", "EVBUS_REDIS_URL"},
     {"redis.host=a", "REDIS_ENABLED=0", "REDIS_ENABLED turns Redis off", "conf:1"},
     {"bus.mode=local-only", "REDIS_ENABLED=1", "REDIS_ENABLED overrides bus.mode", "conf:1"},
-    {"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://:p@b", "redis.password (REDIS_URL)",
-     "EVBUS_REDIS_HOST"},
-    {"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://b/1", "redis.db (REDIS_URL)", "EVBUS_REDIS_HOST"},
-    {"redis.host=a redis.password.file=p", "EVBUS_REDIS_URL=redis://b", "conf:2",
-     "EVBUS_REDIS_URL"},
-    {"", "REDIS_URL=redis://:p@a REDIS_HOST=b", "REDIS_HOST sends", "REDIS_URL to another host"},
-    {"", "REDIS_URL=redis://:p@a REDIS_HOST=a:1", "REDIS_HOST sends", "REDIS_URL to another port"},
-    {"", "REDIS_URL=redis://:p@a:1 REDIS_PORT=2", "REDIS_PORT sends", "REDIS_URL to another port"},
-    {"", "REDIS_URL=unix://:p@/s REDIS_HOST=b", "REDIS_HOST sends", "REDIS_URL to another host"},
+    {"auth.shared=yes", "EVBUS_REDIS_HOST=a REDIS_URL=redis://:p@b:1/2", NULL, NULL},
+    {"redis.url=rediss://a", "REDIS_TLS=no EVBUS_TLS_ENABLED=no", NULL, NULL},
+    {"", "EVBUS_REDIS_URL=redis://a REDIS_ENABLED=0 EVBUS_BUS_MODE=hybrid", NULL, NULL},
     {"", "REDIS_URL=redis://:p@a REDIS_HOST=A REDIS_PORT=6379", NULL, NULL},
     {"", "REDIS_URL=redis://:p@a:1 REDIS_HOST=a REDIS_PORT=tcp://10.0.0.1:6379", NULL, NULL},
     {"", "REDIS_URL=redis://:p@a REDIS_HOST=b REDIS_PASSWORD=q", NULL, NULL},
@@ -253,6 +247,7 @@ START_TEST(conflicts_name_both_origins)
 {
     struct sources sources = {warning_rows[_i].file, warning_rows[_i].env, ""};
     evbus_config *config = load(sources, orders[0]);
+    must(evb_config_check(config) == 0);
     char *dump = evbus_config_dump(config), *warnings = strstr(dump, "\n# ");
     if (warning_rows[_i].warning) {
         ck_assert_ptr_nonnull(warnings);
@@ -262,6 +257,103 @@ START_TEST(conflicts_name_both_origins)
         ck_assert_pstr_eq(warnings, NULL);
     }
     evbus_string_free(dump);
+    evbus_config_free(config);
+}
+END_TEST
+
+static const struct {
+    struct sources sources;
+    const char *error, *other_origin; /* parts of the message */
+} refused_rows[] = {
+    {{"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://b:1", ""}, "port (REDIS_URL)", "EVBUS_REDIS_HOST"},
+    {{"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://b/1", ""}, "db (REDIS_URL)", "EVBUS_REDIS_HOST"},
+    {{"redis.host=a redis.db=1", "REDIS_HOST=b", ""}, "conf:2", "(REDIS_HOST)"},
+    {{"", "EVBUS_REDIS_PORT=1 REDIS_URL=redis://:p@b", ""}, "password (REDIS_URL)", "EVBUS_REDIS_"},
+    {{"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://:p@b", ""}, "password (REDIS_URL)", "EVBUS_REDIS_"},
+    {{"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://p@b", ""}, "username (REDIS_URL)", "EVBUS_REDIS_"},
+    {{"", "REDIS_URL=redis://:p@b", "redis.host=a"}, "password (REDIS_URL)", "(the program)"},
+    {{"redis.host=a redis.password.file=p", "EVBUS_REDIS_URL=redis://b", ""}, "conf:2", "EVBUS_"},
+    {{"sentinel.hosts=a sentinel.password=p", "REDIS_SENTINELS=b", ""}, "conf:2", "_SENTINELS"},
+    {{"", "REDIS_URL=redis://:p@a REDIS_HOST=b", ""}, "REDIS_HOST sends", "URL to another host"},
+    {{"", "REDIS_URL=redis://p@a REDIS_HOST=b", ""}, "REDIS_HOST sends", "URL to another host"},
+    {{"", "REDIS_URL=redis://:p@a REDIS_HOST=a:1", ""}, "REDIS_HOST sends", "URL to another port"},
+    {{"", "REDIS_URL=redis://:p@a:1 REDIS_PORT=2", ""}, "REDIS_PORT sends", "URL to another port"},
+    {{"", "REDIS_URL=unix://:p@/s REDIS_HOST=b", ""}, "REDIS_HOST sends", "URL to another host"},
+    {{"redis.url=rediss://a", "REDIS_URL=redis://a", ""}, "REDIS_URL turns off the TLS", "conf:1"},
+    {{"redis.url=rediss://a", "REDIS_TLS=no", "auth.shared=yes"}, "REDIS_TLS turns off", "conf:1"},
+    {{"redis.host=a tls.enabled=yes", "REDIS_SSL=0", ""}, "REDIS_SSL turns off the TLS", "conf:2"},
+    {{"", "EVBUS_REDIS_URL=redis://a REDIS_ENABLED=0", ""}, "REDIS_ENABLED", "EVBUS_REDIS_URL"},
+    {{"", "APP_REDIS_HOST=a REDIS_ENABLED=0", ""}, "REDIS_ENABLED turns", "APP_REDIS_HOST"},
+    {{"", "REDIS_ENABLED=0", "redis.url=redis://a"}, "REDIS_ENABLED turns", "the program names"},
+};
+
+START_TEST(misrouting_and_downgrades_are_refused)
+{
+    for (size_t i = 0; i < COUNT(orders); i++) {
+        evbus_config *config = load(refused_rows[_i].sources, orders[i]);
+        ck_assert_int_eq(evb_config_check(config), EVBUS_EINVAL);
+        const char *error = evbus_last_error();
+        ck_assert_msg(strstr(error, refused_rows[_i].error), "%s", error);
+        ck_assert_msg(strstr(error, refused_rows[_i].other_origin), "%s", error);
+        evbus_config_free(config);
+    }
+}
+END_TEST
+
+static int supply_password(char *password, size_t room, void *user)
+{
+    (void)user;
+    return snprintf(password, room, "own");
+}
+
+START_TEST(password_source_replaces_another_servers_password)
+{
+    struct sources sources = {"", "REDIS_URL=redis://:p@b", "redis.host=a"};
+    evbus_config *config = load(sources, orders[0]);
+    must(evbus_config_set_password_source(config, supply_password, NULL) == 0);
+    must(evb_config_check(config) == 0);
+    evbus_config_free(config);
+}
+END_TEST
+
+#define CACHE "REDIS_URL=redis://:p@cache:1/2 REDIS_TLS=yes REDIS_SENTINEL_HOSTS=s "
+
+static const struct {
+    struct sources sources;
+    const char *result; /* bus.mode, redis.host:redis.port/redis.db, the password, tls.enabled */
+} inherited_rows[] = {
+    {{"", CACHE, "bus.name=shop"}, "hybrid cache:1/2 p yes"},
+    {{"bus.name=shop", CACHE, "bus.mode=hybrid"}, "hybrid cache:1/2 p yes"},
+    {{"", "EVBUS_REDIS_URL=redis://:q@a:3/4", "bus.name=shop"}, "hybrid a:3/4 q no"},
+    {{"", CACHE "REDIS_ENABLED=0", "redis.host=own"}, "hybrid own:6379/0  no"},
+    {{"", CACHE, "redis.url=redis://own"}, "hybrid own:6379/0  no"},
+    {{"", CACHE, "redis.port=5"}, "hybrid 127.0.0.1:5/0  no"},
+    {{"", "REDIS_TLS_ENABLED=yes", "cluster.nodes=own"}, "hybrid 127.0.0.1:6379/0  no"},
+    {{"", CACHE "REDIS_PORT=invalid", "bus.mode=local-only"}, "local-only 127.0.0.1:6379/0  no"},
+    {{"", CACHE, "redis.url="}, "local-only 127.0.0.1:6379/0  no"},
+    {{"redis.host=own", CACHE, ""}, "hybrid own:6379/0  no"},
+    {{"redis.host=own", CACHE "EVBUS_REDIS_URL=redis://a", ""}, "hybrid a:6379/0  no"},
+    {{"", CACHE "EVBUS_REDIS_PASSWORD=q", "redis.host=own"}, "hybrid own:6379/0 q no"},
+    {{"", "EVBUS_REDIS_URL=rediss://:q@a:3/4", "redis.host=own"}, "hybrid own:6379/0  no"},
+};
+
+START_TEST(own_server_inherits_nothing_of_another)
+{
+    const char *variables[VARIABLES] = {"EVBUS_KEY_PREFIX=shop:"};
+    char env[TEXT], result[TEXT], *pairs = env;
+    snprintf(env, sizeof env, "%s", inherited_rows[_i].sources.env);
+    for (int i = 1; pairs && *pairs; i++)
+        variables[i] = strsep(&pairs, " ");
+
+    evbus_config *config = load(inherited_rows[_i].sources, "cf");
+    must(evbus_config_inherit_env(config, variables) == 0);
+    must(evb_config_check(config) == 0);
+    snprintf(result, sizeof result, "%s %s:%s/%s %s %s", evbus_config_get(config, "bus.mode"),
+             evbus_config_get(config, "redis.host"), evbus_config_get(config, "redis.port"),
+             evbus_config_get(config, "redis.db"), evb_config_text(config, EVB_CFG_REDIS_PASSWORD),
+             evbus_config_get(config, "tls.enabled"));
+    ck_assert_str_eq(result, inherited_rows[_i].result);
+    ck_assert_str_eq(evbus_config_get(config, "key.prefix"), "shop:");
     evbus_config_free(config);
 }
 END_TEST
@@ -402,6 +494,9 @@ int main(int argc, char **argv)
     TCase *rows = tcase_create("rows");
     tcase_add_loop_test(rows, plain_url_keeps_requested_tls, 0, COUNT(tls_rows));
     tcase_add_loop_test(rows, conflicts_name_both_origins, 0, COUNT(warning_rows));
+    tcase_add_loop_test(rows, misrouting_and_downgrades_are_refused, 0, COUNT(refused_rows));
+    tcase_add_loop_test(rows, own_server_inherits_nothing_of_another, 0, COUNT(inherited_rows));
+    tcase_add_test(rows, password_source_replaces_another_servers_password);
     tcase_add_loop_test(rows, shared_ca_stops_only_a_bus_that_it_concerns, 0, COUNT(ca_rows));
     tcase_add_loop_test(rows, only_one_form_counts, 0, COUNT(form_rows));
     tcase_add_loop_test(rows, unused_text_is_reported, 0, COUNT(unused_rows));

@@ -22,7 +22,7 @@ python_*)
     fi
     ;;
 node_*) # not with "npm test", because Node.js 18 lacks --test-timeout
-    export EVBUS_LIBRARY=$B/libevbus.so.0 EVBUS_FFI_H=$B/evbus-ffi.h
+    export EVBUS_LIBRARY=$B/libevbus.so.0 EVB_TEST_FFI_H=$B/evbus-ffi.h
     cd "$B/languages/node/evbus" || exit
     for file in test/*.test.js; do
         check "$file" "$bin/node" --test --test-reporter=spec "$file"

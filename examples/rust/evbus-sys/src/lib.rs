@@ -164,6 +164,8 @@ extern "C" {
         prefix: *const c_char,
         vars: *const *const c_char,
     ) -> c_int;
+    pub fn evbus_config_inherit_env(config: *mut evbus_config, vars: *const *const c_char)
+        -> c_int;
     pub fn evbus_config_load_file(config: *mut evbus_config, path: *const c_char) -> c_int;
     pub fn evbus_config_set_password_source(
         config: *mut evbus_config,

@@ -44,6 +44,7 @@ impl Config {
     }
 
     fn open(&self) -> Result<Bus> {
+        check(unsafe { sys::evbus_config_inherit_env(self.0.as_ptr(), ptr::null()) })?;
         let raw = made(unsafe { sys::evbus_open(self.0.as_ptr()) })?;
         Ok(Bus(Arc::new(Handle(raw))))
     }
@@ -58,12 +59,11 @@ impl Drop for Config {
 impl Bus {
     /// With the settings of the environment, such as `EVBUS_REDIS_URL`.
     pub fn from_env() -> Result<Bus> {
-        let config = Config::new()?;
-        check(unsafe { sys::evbus_config_load_env(config.0.as_ptr(), ptr::null()) })?;
-        config.open()
+        Config::new()?.open()
     }
 
-    /// With these settings alone.
+    /// With these settings above the environment's. If they name a server, or ask for none, aliases
+    /// such as `REDIS_URL` are ignored.
     pub fn open<K: AsRef<str>, V: AsRef<str>>(
         settings: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Bus> {

@@ -140,6 +140,7 @@ static int redirect(struct doctor *doctor, bool sentinels, int port)
         {"redis.host", "127.0.0.1", sentinels},
         {"redis.port", number, sentinels},
         {"redis.connect.timeout", timeout, false},
+        {"auth.shared", "yes", false}, /* this port gets the real server's password */
         {"tls.verify", "none", false},
         {"tls.ca.file", "", false}, /* it needs no certificates, and a pipe is empty by now */
         {"tls.ca.pem", "", false},
