@@ -142,8 +142,8 @@ def the_environment_completes_the_settings(run: Run) -> None:
     run.subject("key.prefix=", "redis.path=", environment={**prefix, **server}).publish("task", ["inherited"])
     same(peer.started("s", 1), ["inherited"], "events through the environment's server")
 
-    own = run.subject("key.prefix=", "redis.path=", f"redis.url=unix://{run.server.socket}", environment={**prefix, **cache})
-    own.publish("task", ["own"])
+    url = f"redis.url=unix://{run.server.socket}"
+    run.subject("key.prefix=", "redis.path=", url, environment={**prefix, **cache}).publish("task", ["own"])
     same(peer.started("s", 2), ["inherited", "own"], "events through the program's server")
 
 
