@@ -895,7 +895,9 @@ START_TEST(a_cluster)
     const char *words[] = {"-X", nodes, "--user", "app", "-a", "secret", "-q", NULL};
     struct server *servers[] = {cluster.node[0], cluster.node[1], NULL};
     try_rights(servers, rules, count,
-               "+spublish +ssubscribe +sunsubscribe +cluster|slots +pubsub|shardnumsub", words);
+               "+spublish +ssubscribe +sunsubscribe +cluster|slots +cluster|myid "
+               "+pubsub|shardnumsub",
+               words);
     cluster_free(&cluster);
 }
 END_TEST
