@@ -107,10 +107,8 @@ int main(void)
         errx(1, "%s", evbus_last_error());
     bus = evbus_open_on(base, config);
     evbus_config_free(config);
-    /* size= limits the jobs that run at once. With from=1h, a new group also gets the last hour's
-     * jobs. Leave it out without a history, or if those jobs are done, as after a group is renamed
-     * or deleted. */
-    jobs = evbus_subscribe(bus, "order.packed", "group=parcels from=1h size=16", start_job, NULL);
+    /* size= limits the jobs that run at once. */
+    jobs = evbus_subscribe(bus, "order.packed", "group=parcels size=16", start_job, NULL);
     if (!jobs)
         errx(1, "%s", evbus_last_error());
 

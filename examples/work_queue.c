@@ -79,7 +79,7 @@ static void wait_for_signal(evbus_sub *jobs)
 static int work(evbus *bus)
 {
     evbus_sub *letters = evbus_subscribe(bus, "job.dead", NULL, give_up, NULL);
-    evbus_sub *jobs = evbus_subscribe(bus, "job", "group=workers size=2 from=1h", do_job, NULL);
+    evbus_sub *jobs = evbus_subscribe(bus, "job", "group=workers size=2", do_job, NULL);
     int rc = jobs && letters ? 0 : evbus_last_code();
     if (rc == 0) {
         wait_for_signal(jobs);

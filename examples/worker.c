@@ -29,10 +29,8 @@ int main(void)
     setvbuf(stdout, NULL, _IOLBF, 0);
 
     evbus *bus = evbus_open_env(NULL, "log.stderr=yes");
-    /* With from=1h, a new group also gets the last hour's jobs. Leave it out without a history,
-     * or if those jobs are done, as after a group is renamed or deleted. */
     evbus_sub *sub = evbus_subscribe(bus, "order.paid",
-                                     "group=invoices from=1h "
+                                     "group=invoices "
                                      "deliver=workers key=none",
                                      send_invoice, bus);
     if (!sub) /* also if the bus could not be opened */

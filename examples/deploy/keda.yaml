@@ -2,7 +2,7 @@
 # PROMETHEUS-HOST. The fields follow KEDA's documentation; the tests run the query, but not KEDA.
 #
 # Needs KEDA 2.19 or later. In 2.17 and 2.18, the fallback does not start the first worker, which creates the group.
-# Set EVBUS_GROUP_TTL=0 for the workers. Otherwise a group is removed, with its backlog, after a day without members.
+# If the workers can stay at zero for over seven days, set EVBUS_GROUP_TTL=0 for them, or their group is removed.
 apiVersion: keda.sh/v1alpha1
 kind: ScaledObject
 metadata:

@@ -57,9 +57,7 @@ sealed class Service
 
         Subscribe("price.get", "", QuotePrice);
         Subscribe("invoice.sent", "", PrintInvoice);
-        // With from=1h, a new group also gets the last hour's jobs. Leave it out without a history,
-        // or if those jobs are done, as after a group is renamed or deleted.
-        Subscribe("order.paid", "group=invoices from=1h concurrency=8 key=none", SendInvoice);
+        Subscribe("order.paid", "group=invoices concurrency=8 key=none", SendInvoice);
     }
 
     // Several jobs run at once. A redelivered job runs again and repeats its follow-up.

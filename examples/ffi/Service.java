@@ -58,9 +58,7 @@ public final class Service {
 
         subscribe("price.get", "", this::quotePrice);
         subscribe("invoice.sent", "", Service::printInvoice);
-        // With from=1h, a new group also gets the last hour's jobs. Leave it out without a history,
-        // or if those jobs are done, as after a group is renamed or deleted.
-        subscribe("order.paid", "group=invoices from=1h concurrency=8 key=none", this::sendInvoice);
+        subscribe("order.paid", "group=invoices concurrency=8 key=none", this::sendInvoice);
     }
 
     // Runs on several threads at once. A redelivered job runs again and repeats its follow-up.

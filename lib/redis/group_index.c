@@ -17,10 +17,12 @@
 enum { CHANNELS_MOST = 65536, BYTES_MOST = 16 << 20, LATE_MS = 60000, FORGOTTEN_MOST = 256 };
 enum { PATTERNS_MOST = 256, PATTERN_KEYS = 3 }; /* see feed.lua */
 enum { RETURN_MS = 15000 };                     /* for running members to recreate a lost group */
+enum { COPIES_BYTES_MOST = 64 << 10 };
+enum { ENDED_MS = 3600000 };        /* see forget.lua */
+enum { MEASURE_EVERY_MS = 600000 }; /* the backlogs of groups without members */
 
 static const char patterns_field[] = "(patterns)", scheduled_field[] = "(scheduled)";
-static const char seen_field[] = "(seen)";    /* see downtime.lua */
-static const char begun_field[] = "(begun) "; /* see registry.lua */
+static const char seen_field[] = "(seen)"; /* see downtime.lua */
 static const char *const pattern_keys[PATTERN_KEYS] = {"group", "feed", "line"};
 
 struct groups {           /* of a type */
@@ -65,6 +67,7 @@ static void forget_types(struct evb_group_types *types)
 {
     evb_map_fini(&types->map, evb_free);
     evb_free(types->patterns);
+    evb_buf_fini(&types->copies);
     *types = (struct evb_group_types){.soonest_ms = INT64_MAX};
 }
 
@@ -337,6 +340,26 @@ static int64_t earlier_known(int64_t one_ms, int64_t other_ms) /* 0: unknown */
     return one_ms && other_ms ? evb_min(one_ms, other_ms) : evb_max(one_ms, other_ms);
 }
 
+/* Returns "GROUP:CHANNEL" if the field is of this kind (registry.lua), or else NULL. */
+static const char *group_in_field(const char *field, const char *kind)
+{
+    return strncmp(field, kind, strlen(kind)) == 0 ? field + strlen(kind) : NULL;
+}
+
+static void take_group_field(struct evb_group_types *types, const char *field, const char *value)
+{
+    const char *copy = group_in_field(field, "(missed) "), *lead = strchr(value, '.');
+    int64_t number = strtoll(value, NULL, 10);
+    if (group_in_field(field, "(begun) "))
+        types->begun_ms = earlier_known(types->begun_ms, number);
+    else if (group_in_field(field, "(ended) ") && number < INT64_MAX - ENDED_MS)
+        types->soonest_ms = evb_min(types->soonest_ms, number + ENDED_MS);
+    else if (group_in_field(field, "(ttl) ") && lead)
+        types->lead_ms = evb_max(types->lead_ms, (int64_t)(uint32_t)strtoul(lead + 1, NULL, 10));
+    else if (copy && strstr(value, " paced") && types->copies.length < COPIES_BYTES_MOST)
+        evb_buf_add(&types->copies, copy, strlen(copy) + 1);
+}
+
 static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *types,
                      const struct evb_reply *channel, const struct evb_reply *row)
 {
@@ -345,8 +368,7 @@ static bool take_row(const struct evb_grouped *grouped, struct evb_group_types *
     types->scheduled = types->scheduled || strcmp(channel->text, scheduled_field) == 0;
     if (strcmp(channel->text, seen_field) == 0)
         types->seen_ms = strtoll(row->text, NULL, 10);
-    if (strncmp(channel->text, begun_field, strlen(begun_field)) == 0)
-        types->begun_ms = earlier_known(types->begun_ms, strtoll(row->text, NULL, 10));
+    take_group_field(types, channel->text, row->text);
     struct evb_text type = {channel->text, (uint32_t)channel->length};
     struct evb_words keys = {0};
     struct evb_registered_group group;
@@ -391,13 +413,14 @@ void evb_grouped_add(struct evb_grouped *grouped, const char *channel, const cha
 static void learn(const struct evb_grouped *grouped, struct evb_group_types *types,
                   struct evb_reply *const row[2])
 {
-    int64_t soonest_ms = types->soonest_ms, seen_ms = types->seen_ms;
+    int64_t soonest_ms = types->soonest_ms, seen_ms = types->seen_ms, lead_ms = types->lead_ms;
     if (take_row(grouped, types, row[0], row[1]))
         return;
     forget_types(types);
     types->all = true;
     types->soonest_ms = soonest_ms;
     types->seen_ms = seen_ms;
+    types->lead_ms = lead_ms;
     take_row(grouped, types, row[0], row[1]);
 }
 
@@ -730,7 +753,8 @@ static void on_forgotten(const struct evb_reply *reply, void *user)
         return; /* again with a heartbeat */
     for (size_t i = 0; i < reply->count; i += 3)
         grouped->hooks.gone(&(struct evb_lost_group){reply->item[i]->text, reply->item[i + 1]->text,
-                                                     reply->item[i + 2]->integer},
+                                                     reply->item[i + 2]->integer,
+                                                     grouped->measuring},
                             grouped->hooks.user);
     evb_grouped_read(grouped);
 }
@@ -752,6 +776,9 @@ static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, boo
     EVB_WORDS(&args.values, grouped->control, EVB_NUMBER(LATE_MS),
               EVB_NUMBER(2 * (LATE_MS + grouped->interval_ms) + evb_ahead_last_skip_ms()),
               only_seen ? "1" : "0");
+    if (grouped->measuring)
+        EVB_WORDS(&args.values, EVB_NUMBER(grouped->stream->retention.limit[EVB_LIMIT_BYTES]),
+                  EVB_NUMBER(grouped->measured));
     return evb_asks_run(grouped->asks, EVB_SCRIPT_FORGET, &args, fn, grouped);
 }
 
@@ -762,6 +789,12 @@ static void on_due(const struct evb_reply *reply, void *user)
     grouped->forgetting = false;
     if (!evb_reply_fits(reply, "[*$$$]") || reply->count / 3 > FORGOTTEN_MOST)
         return;
+    if (grouped->measuring && reply->count / 3 == FORGOTTEN_MOST) {
+        grouped->measured += FORGOTTEN_MOST;
+        grouped->measure_at_ms = 0;
+    } else if (grouped->measuring) {
+        grouped->measured = 0;
+    }
     if (reply->count)
         grouped->forgetting = forget(grouped, reply, false, on_forgotten);
     else
@@ -773,6 +806,13 @@ static void on_seen(const struct evb_reply *reply, void *user)
     struct evb_grouped *grouped = user;
     (void)reply;
     grouped->forgetting = false;
+}
+
+/* A guest does not know the services' limit. */
+static bool should_measure(const struct evb_grouped *grouped, int64_t now_ms)
+{
+    return now_ms - LATE_MS + grouped->types.lead_ms >= grouped->types.soonest_ms &&
+           evb_clock_mono_ms() >= grouped->measure_at_ms && grouped->stream->retention.is_service;
 }
 
 void evb_grouped_beat(struct evb_grouped *grouped, int64_t interval_ms)
@@ -791,7 +831,11 @@ void evb_grouped_beat(struct evb_grouped *grouped, int64_t interval_ms)
     if (grouped->forgetting || types->soonest_ms == INT64_MAX || grouped->stream->no_script ||
         grouped->stream->set.role == EVB_ROLE_OBSERVER)
         return;
-    if (now_ms - LATE_MS >= types->soonest_ms) {
+    bool has_expired = now_ms - LATE_MS >= types->soonest_ms;
+    grouped->measuring = !has_expired && should_measure(grouped, now_ms);
+    if (grouped->measuring)
+        grouped->measure_at_ms = evb_clock_mono_ms() + MEASURE_EVERY_MS;
+    if (has_expired || grouped->measuring) {
         grouped->forgetting = forget(grouped, NULL, false, on_due);
     } else if (types->seen_ms > 0 && llabs(now_ms - types->seen_ms) >= LATE_MS) {
         types->seen_ms = now_ms;

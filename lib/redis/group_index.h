@@ -12,9 +12,10 @@
 #include "redis/history/recovery.h"
 #include "redis/history/stream.h"
 
-struct evb_lost_group { /* borrowed texts; nobody has been a member of it for group.ttl */
+struct evb_lost_group { /* borrowed texts; it was removed for lack of members */
     const char *channel, *name;
     int64_t entries; /* lost with it; -1: Redis had already deleted them */
+    bool is_early;   /* before group.ttl, because its backlog exceeded the history's size limit */
 };
 
 struct evb_grouped_hooks {
@@ -30,11 +31,13 @@ struct evb_group_types {
     size_t bytes;       /* of the groups' streams */
     bool all;           /* there are too many to know: each type may have some */
     bool scheduled;     /* the registry says that scheduled events wait (schedule_store.lua) */
-    int64_t soonest_ms; /* Unix time: when the first group is over; INT64_MAX */
+    int64_t soonest_ms; /* Unix time: when the first group or record of one is over; INT64_MAX */
+    int64_t lead_ms;    /* how much earlier a group with a large backlog can be over */
     int64_t seen_ms;    /* Unix time: when a bus was last recorded as connected; 0: never */
     int64_t begun_ms;   /* Unix time: the earliest start that a group has recorded; 0: none */
     struct evb_pattern_group *patterns; /* owned: the rows of the list of pattern groups */
     size_t pattern_count;
+    struct evb_buf copies; /* "GROUP:CHANNEL" and a NUL for each paced copy (backfill.lua) */
     char list_digest[EVB_SHA1_TEXT]; /* of those rows */
 };
 
@@ -57,6 +60,9 @@ struct evb_grouped {
     bool reading, anew;          /* a page is asked; once more after it */
     bool deaf;                   /* the channel is refused: each heartbeat reads */
     bool forgetting, refilling;
+    bool measuring;         /* `forgetting` is about large backlogs */
+    int64_t measure_at_ms;  /* monotonic: the next search for those */
+    int64_t measured;       /* groups that this search has passed */
     bool patterns_denied;   /* the user may not access their keys: other buses serve them */
     uint64_t patterns_call; /* the last command for events that declared such keys */
 

@@ -11,7 +11,7 @@
 
 #define URL "memory://limits"
 
-enum { RETRIES = 5, DEAD_TTL = 14 * DAY, GROUP_TTL = 24 * HOUR };
+enum { RETRIES = 5, GROUP_TTL = 7 * DAY };
 
 static atomic_int attempts;
 static atomic_bool is_repaired;
@@ -50,7 +50,8 @@ START_TEST(job_fails)
     advance(MINUTE);
     ck_assert_int_eq(attempts, 1 + RETRIES);
 
-    advance(NEAR(DEAD_TTL));
+    for (int week = 0; week < 4; week++)
+        advance(7 * DAY);
     evbus_list *letters = evbus_history(bus, "type=job dead=yes", SOON);
     must(letters);
     ck_assert_int_eq(evbus_list_count(letters), 1);

@@ -8,6 +8,7 @@ class Advice(WithRedis):
         producer = self.open()
         producer.publish("job", 1)
         producer.flush(30)
+        producer.subscribe("*", lambda job: None, group="crew").wait(30)
 
         with self.assertLogs("evbus", "WARNING") as logs, self.bus(close_timeout="30s") as worker:
             worker.subscribe("job", lambda job: None, group="crew").wait(30)

@@ -14,6 +14,7 @@
 #include "features/group/group_pending.h"
 #include "features/group/group_read.h"
 #include "features/group/group_reclaim.h"
+#include "features/group/group_rescue.h"
 #include "features/group/group_retry.h"
 #include "features/group/group_settle.h"
 #include "features/group/group_share.h"
@@ -817,17 +818,19 @@ static void on_gone(const struct evb_lost_group *group, void *user)
 {
     const struct evb_partition *part = user;
     struct evbus *bus = part->bus;
-    char reason[200];
+    char reason[240];
     const char *type = group->channel;
     int64_t now_ms = evb_clock_us() / 1000;
     if (strncmp(type, part->prefix, part->prefix_length) == 0)
         type += part->prefix_length;
-    evb_log(&bus->log, EVBUS_LOG_INFO, "the group %.64s of %.255s has had no member for group.ttl",
-            group->name, type);
+    const char *how_long =
+        group->is_early ? "a day, with a backlog above history.max.bytes," : "group.ttl";
+    evb_log(&bus->log, EVBUS_LOG_INFO, "the group %.64s of %.255s has had no member for %s",
+            group->name, type, group->is_early ? "a day" : "group.ttl");
     if (group->entries == 0)
         return;
-    snprintf(reason, sizeof reason, "the group %.64s had no member for group.ttl and was removed",
-             group->name);
+    snprintf(reason, sizeof reason, "the group %.64s had no member for %s and was removed%s",
+             group->name, how_long, group->is_early ? "; set group.ttl to keep it" : "");
     evb_recover_gap(bus,
                     &(struct evb_gap){EVB_LOSS_GROUP, reason, 0, now_ms, group->entries, type});
 }
@@ -901,6 +904,7 @@ const struct evb_feature evb_feature_group = {.labelled = labelled,
                                               .open = open_groups,
                                               .link_up = on_link_up,
                                               .link_down = on_link_down,
+                                              .heartbeat = evb_group_rescue_all,
                                               .progress = progress,
                                               .inbox = on_inbox,
                                               .close = close_groups,

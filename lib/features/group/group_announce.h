@@ -15,4 +15,11 @@ void evb_group_backfill_if_idle(struct evb_group *group);
  * delivered, Redis was rolled back. */
 void evb_group_note_entry(struct evb_group *group, const struct evb_reply *entry);
 
+/* The results of continue_backfill() in backfill.lua. */
+enum { EVB_BACKFILL_FINISHED, EVB_BACKFILL_OUT_OF_BUDGET, EVB_BACKFILL_FILLED };
+/* Adds the four arguments that pace a copy. */
+void evb_backfill_add_limits(const struct evb_retention *retention, struct evb_args *args);
+/* `gap` is that of backfill.lua, or "". */
+void evb_backfill_report_gap(struct evbus *bus, const char *type, const char *gap);
+
 #endif

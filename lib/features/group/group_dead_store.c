@@ -11,6 +11,7 @@
 #include <string.h>
 
 enum { INSIST_MS = 60000 };
+#define UNLIMITED_MS (INT64_C(36500) * 86400000) /* see letter_store.lua */
 
 struct call { /* of bury.lua */
     struct evb_node node;
@@ -35,6 +36,7 @@ struct stores { /* of a bus */
     struct store of[EVB_PARTITIONS_MOST];
     struct evb_timer pause; /* before refused calls are sent again */
     int64_t dropped;        /* letters that the log has not reported yet */
+    int64_t expired;        /* likewise */
     int64_t logged_ms;      /* monotonic */
 };
 
@@ -50,35 +52,44 @@ static struct store *store_of(const struct evb_partition *part)
 
 /* ---- retention ---- */
 
-/* Unless it is set, a limit is at least the history's, which used to apply to dead letters. "?"
- * makes it yield to the limit that the store has, and ">" only to a larger one. Each letter has
- * its own expiry, which a default cannot shorten. */
+/* Unless it is set, the size limit is at least the history's. "?" makes a limit yield to the one
+ * that the store has, and ">" only to a larger one. Each letter has its own expiry, which a default
+ * cannot change. */
 static void add_limit(struct evb_words *words, struct evb_partition *part, enum evb_cfg id,
                       bool yields)
 {
     const evbus_config *config = part->bus->config;
     bool is_ttl = id == EVB_CFG_GROUP_DEAD_TTL, given = evb_config_is_set(config, id);
     int64_t limit = evb_config_number(config, id);
-    int64_t history =
-        evb_config_number(config, is_ttl ? EVB_CFG_HISTORY_TTL : EVB_CFG_HISTORY_MAX_BYTES);
-    if (!given && history > limit)
+    int64_t history = evb_config_number(config, EVB_CFG_HISTORY_MAX_BYTES);
+    if (is_ttl && limit == 0)
+        limit = UNLIMITED_MS;
+    if (!is_ttl && !given && history > limit)
         limit = history;
     yields = yields || (!given && evb_redis_stream(&part->redis)->set.role != EVB_ROLE_SERVICE);
     const char *mark = yields ? "?" : given || is_ttl ? "" : ">";
     evb_words_printf(words, "%s%" PRId64, mark, is_ttl ? limit : limit / part->count);
 }
 
-static void report_drops(struct evbus *bus, int64_t more, bool now)
+static void report_drops(struct evbus *bus, int64_t dropped, int64_t expired, bool now)
 {
     struct stores *all = stores_of(bus);
-    all->dropped += more;
-    if (!all->dropped || !evb_log_due(&all->logged_ms, now ? 0 : evb_log_tally_ms(&bus->log)))
+    all->dropped += dropped;
+    all->expired += expired;
+    if (!(all->dropped || all->expired) ||
+        !evb_log_due(&all->logged_ms, now ? 0 : evb_log_tally_ms(&bus->log)))
         return;
-    evb_log(&bus->log, EVB_LOG_TALLY,
-            "the dead-letter store is full, so its %" PRId64 " oldest letters were dropped: retry "
-            "or drop dead letters, or raise group.dead.max.bytes",
-            all->dropped);
-    all->dropped = 0;
+    if (all->dropped)
+        evb_log(&bus->log, EVB_LOG_TALLY,
+                "the dead-letter store is full, so its %" PRId64 " oldest letters were dropped: "
+                "retry or drop dead letters, or raise group.dead.max.bytes",
+                all->dropped);
+    if (all->expired)
+        evb_log(&bus->log, EVB_LOG_TALLY,
+                "%" PRId64 " dead letters have expired: retry or drop dead letters sooner, or "
+                "raise group.dead.ttl",
+                all->expired);
+    all->dropped = all->expired = 0;
 }
 
 /* ---- burying ---- */
@@ -186,8 +197,8 @@ static void on_buried(const struct evb_reply *reply, void *user)
                evb_grouped_learn(evb_redis_groups(&store->part->redis), reply)) {
         evb_list_move(&store->unsent, &call->node);
         evb_timer_within(&stores_of(bus)->pause, EVB_RETRY_MS);
-    } else if (evb_reply_fits(reply, "[:$]")) {
-        report_drops(bus, reply->item[0]->integer, false);
+    } else if (evb_reply_fits(reply, "[:$:]")) {
+        report_drops(bus, reply->item[0]->integer, reply->item[2]->integer, false);
         if (reply->item[1]->length)
             evb_log(&bus->log, EVB_LOG_GAP,
                     "%s: the dead letter is stored, but the history or a group lacks it: %.200s",
@@ -258,9 +269,9 @@ static void on_maintained(const struct evb_reply *reply, void *user)
     struct store *store = user;
     bool denied = reply && evb_reply_is_error(reply, EVB_ERROR_DENIED | EVB_ERROR_MISSING);
     store->upkeep = denied ? UPKEEP_DENIED : UPKEEP_IDLE;
-    if (!evb_reply_fits(reply, "[::]"))
+    if (!evb_reply_fits(reply, "[:::]"))
         return;
-    report_drops(store->part->bus, reply->item[0]->integer, false);
+    report_drops(store->part->bus, reply->item[0]->integer, reply->item[2]->integer, false);
     if (reply->item[1]->integer)
         maintain(store);
 }
@@ -316,7 +327,7 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
 
 static void on_heartbeat(struct evbus *bus)
 {
-    report_drops(bus, 0, false);
+    report_drops(bus, 0, 0, false);
     EVB_PARTITIONS(bus, part)
         if (store_of(part)->part && should_maintain(store_of(part)))
             maintain(store_of(part));
@@ -336,7 +347,7 @@ static bool close_stores(struct evbus *bus, enum evb_close_phase phase)
         while (!evb_list_empty(&store->refused))
             finish(first(&store->refused), EVBUS_ECLOSED);
     }
-    report_drops(bus, 0, true);
+    report_drops(bus, 0, 0, true);
     evb_timer_stop(&stores_of(bus)->pause);
     return true;
 }

@@ -48,7 +48,7 @@ struct evb_member { /* the group state of one subscription */
     int64_t size_least;     /* the option `size`, or its default */
     bool by_hand;           /* pull queue: only evbus_event_ack() acknowledges */
     bool expects_order;     /* the program has chosen a key other than none */
-    bool has_from;          /* the program has chosen a start */
+    bool has_from;          /* otherwise a group that it creates also gets earlier jobs */
     int64_t timeout_ms;     /* 0: none */
     struct evb_moment from; /* where a group that it creates starts */
     struct evb_acked acked; /* when it subscribed */
@@ -139,7 +139,6 @@ struct evb_group_announcement { /* group_announce.c, and evb_group_enter() */
     struct evb_position delivered; /* the group's last delivered entry, as of the last beat */
     struct evb_position newest;    /* the newest entry that this bus knows of */
     struct evb_position lost;      /* the last entry whose loss it has reported */
-    struct evb_position start;     /* of a group that this bus has created without from= */
     bool has_new_loss;             /* the next beat records its time in Redis */
     int64_t examine_at_ms;         /* monotonic: when a beat next examines undelivered entries */
 };

@@ -196,10 +196,6 @@ enum { EVB_PAGE_BYTES = 1 << 20 }; /* a page ends with the entry that reaches it
 bool evb_stream_read_page(struct evb_stream *stream, struct evb_asks *asks, const char *from,
                           int64_t most, int64_t bytes, const struct evb_filter *filter,
                           evb_ask_fn fn, void *user);
-/* Reads back from `from` to the first event that the filter wants, through at most `bytes`. */
-bool evb_stream_search_back(struct evb_stream *stream, struct evb_asks *asks, const char *from,
-                            int64_t bytes, const struct evb_filter *filter, evb_ask_fn fn,
-                            void *user);
 /* Adds the first keys of every script about dead letters. */
 void evb_stream_dead_keys(const struct evb_stream *stream, struct evb_words *keys);
 struct evb_letters { /* which dead letters; borrowed texts */

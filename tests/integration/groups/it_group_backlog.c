@@ -281,7 +281,7 @@ static bool has_no_keys(void *unused)
 {
     (void)unused;
     return server_command(server, "EXISTS " STREAM " " LINE " " FEED) == 0 &&
-           server_command(server, "HLEN " REGISTRY) == 2; /* "" and (seen) */
+           server_command(server, "HLEN " REGISTRY) == 3; /* "", (seen) and (ended) */
 }
 
 START_TEST(removal_reports_the_whole_backlog)

@@ -401,6 +401,8 @@ START_TEST(delete_refuses_live_members_and_leaves_no_keys)
     ck_assert_int_eq(evbus_group_pause(admin, type, "g", WAIT), 1);
     ck_assert_int_eq(evbus_group_limit(admin, type, "g", 7, WAIT), 1);
     ck_assert_int_eq(evbus_group_delete(admin, type, "g", WAIT), 7);
+    int64_t deleted_us = now_wall_us();
+    EXPECT_SOON(now_wall_us() > deleted_us + 2000); /* Redis records the millisecond */
     ck_assert_int_eq(publish(7, 8), 0);
     expect_error(evbus_group_delete(admin, type, "g", WAIT), EVBUS_ENOENT, "no group g of job.");
     ck_assert_int_eq(field("waiting"), -1);
@@ -412,7 +414,7 @@ START_TEST(delete_refuses_live_members_and_leaves_no_keys)
     }
     join(_i);
     ck_assert_int_eq(publish(20, 8), 0);
-    ck_assert_int_eq(finish(must_take(queue)), 20);
+    ck_assert_int_eq(finish(must_take(queue)), 7);
     end();
 }
 END_TEST

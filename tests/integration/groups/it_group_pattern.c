@@ -501,12 +501,10 @@ START_TEST(nothing_is_passed_over)
 }
 END_TEST
 
-/* What was published before the group is not for it; all fields are those of the event. */
+/* All fields are those of the event. */
 START_TEST(an_event_comes_as_it_was)
 {
     begin();
-    bus_publish(other, "order.new", "{\"n\":0}");
-    ck_assert_int_eq(evbus_flush(other, suite_patience(SOON)), 0);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     evbus_sub *sub = evbus_queue_subscribe(queue, "order.*", "group=g key=source ack=call", 0);
     must(sub && evbus_sub_wait(sub, suite_patience(SOON)) == 0);

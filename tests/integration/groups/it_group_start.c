@@ -1,4 +1,4 @@
-/* it_group_start.c - where a new group starts: at the subscribe call, or earlier with from=. */
+/* it_group_start.c - where a new group starts: with from=, and while Redis is unreachable. */
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/commandstats.h"
@@ -247,7 +247,7 @@ START_TEST(flushed_events_precede_the_start)
 {
     begin(_i);
     publish(20);
-    subscribe(worker, "");
+    subscribe(worker, "from=now");
     publish(20);
     expect_all_without_gap(20);
     end();
@@ -310,7 +310,7 @@ START_TEST(an_existing_group_ignores_it)
 {
     begin(_i);
     publish_from(worker, 20, 0);
-    join(worker, "");
+    join(worker, "from=now");
     join(publisher, "from=all");
     publish(20);
     expect_all_without_gap(20);

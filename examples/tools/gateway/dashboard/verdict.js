@@ -175,7 +175,7 @@ function groupFindings() {
         finding('warn', 'groups', most(all, (one) => one.dead_dropped),
                 () => `${
                     plural(sum(all, (one) => one.dead_dropped),
-                           'dead letter')} evicted by group.dead.max.bytes`,
+                           'dead letter')} evicted by group.dead.max.bytes or group.dead.ttl`,
                 (one) => `${label(one)} (${count(one.dead_dropped)})`),
         finding('warn', 'groups', all.filter((one) => !one.paused && isUnserved(one)),
                 (n) => `${groups(n)} with a backlog and no live member`,

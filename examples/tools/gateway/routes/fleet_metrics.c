@@ -82,7 +82,7 @@ static const struct metric {
     {GROUPS, "group_dead_letters", "dead", number,
      "Dead letters that were neither retried nor dropped", NULL},
     {GROUPS, "group_evicted_dead_letters", "dead_dropped", number,
-     "Dead letters removed because of group.dead.max.bytes", NULL},
+     "Dead letters removed because of group.dead.max.bytes or group.dead.ttl", NULL},
     {GROUPS, "group_last_loss_timestamp_seconds", "lost_at_ms", seconds,
      "When the group last lost events, or 0", NULL},
     {GROUPS, "group_paused", "paused", flag, "Whether the group is paused", NULL},

@@ -38,7 +38,9 @@ local function delete(all, others)
   for _, one in ipairs(all) do
     if is_live(one) then return {-2, one.name} end
   end
+  --@include includes/now.lua
   local events = math.max(redis.call('XLEN', stream), redis.call('ZCARD', line))
+  set(ended_field(name, channel), whole(now))
   redis.call('UNLINK', stream, line, feed, retries, reasons) -- DEL would block Redis while it frees them
   set(channel, #others > 0 and table.concat(others, ' '))
   redis.call('HDEL', registry, fields_of_group(name, channel))

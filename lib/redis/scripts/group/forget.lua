@@ -3,7 +3,9 @@
 -- KEYS   registry, then the streams of the groups that may be removed, and the other keys of pattern groups. With
 --        only the registry, the script lists the expired groups, so that the next call can declare their keys.
 -- ARGV   channel that notifies publishers, how long a group must have been expired before it is removed (ms), the
---        longest time between two calls of a connected bus (ms), and 1 to record only that this bus is connected
+--        longest time between two calls of a connected bus (ms), and 1 to record only that this bus is connected.
+--        With a size in bytes and a number of groups to leave out of the list, the script instead lists the groups that
+--        may be removed early (split_ttl() in registry.lua), and removes those whose backlog exceeds that size
 -- reply  {channel, group, entries lost or -1 (its stream was gone), channel, ...}; without streams
 --        {channel, group, stream, channel, ...}; 256 groups at most, the rest with the next calls
 
@@ -13,6 +15,8 @@
 --@include group/includes/downtime.lua
 local registry, reply, cursor, most = KEYS[1], {}, '0', 3 * 256
 local cutoff, looks, declared = now - ARGV[2], #KEYS == 1, {}
+local ENDED_MS = 3600000 -- see ended_field()
+local most_bytes, left_out = tonumber(ARGV[5] or ''), tonumber(ARGV[6] or 0)
 for i = 2, #KEYS do declared[KEYS[i]] = true end
 allow_oom(registry)
 discount_downtime(registry, tonumber(ARGV[3]))
@@ -32,16 +36,41 @@ local function remove(key)
   return (existed or count > 0) and count or -1
 end
 
+-- Without MEMORY, the oldest job stands for all.
+local function backlog_bytes(key)
+  local line = tag and before .. 'line' .. tag .. string.sub(key, #registry + 1)
+  local function usage(of) return tonumber((redis.pcall('MEMORY', 'USAGE', of, 'SAMPLES', 100))) end
+  local bytes = usage(key)
+  if bytes then return bytes + (declared[line] and usage(line) or 0) end
+  local oldest = redis.call('XRANGE', key, '-', '+', 'COUNT', 1)[1]
+  local count = math.max(redis.call('XLEN', key), declared[line] and tonumber((redis.pcall('ZCARD', line))) or 0)
+  return oldest and count * #oldest[2][JOB.event] or 0
+end
+
+local function is_due(name, channel, till, key)
+  if not most_bytes then return till < cutoff end
+  local _, lead = split_ttl(redis.call('HGET', registry, (select(6, fields_of_group(name, channel)))))
+  if lead == 0 or till - lead >= cutoff then return false end
+  if not looks then return backlog_bytes(key) > most_bytes end
+  left_out = left_out - 1
+  return left_out < 0
+end
+
 repeat
   local some = redis.call('HSCAN', registry, cursor, 'COUNT', 100)
   cursor = some[1]
   for i = 1, #some[2], 2 do
     local channel, left, some_go = some[2][i], {}, false
+    local ended = string.sub(channel, 1, 8) == '(ended) ' and tonumber(some[2][i + 1])
+    if ended and ended + ENDED_MS < cutoff then redis.call('HDEL', registry, channel) end
     for name, till in groups_in(some[2][i + 1]) do
       local key = registry .. ':' .. name .. ':' .. channel
-      if tonumber(till) < cutoff and #reply < most and (looks or declared[key]) then
+      if #reply < most and (looks or declared[key]) and is_due(name, channel, tonumber(till), key) then
         some_go = not looks
-        if some_go then redis.pcall('HDEL', registry, fields_of_group(name, channel)) end
+        if some_go then
+          redis.pcall('HDEL', registry, fields_of_group(name, channel))
+          redis.call('HSET', registry, ended_field(name, channel), whole(now))
+        end
         reply[#reply + 1], reply[#reply + 2] = channel, name
         reply[#reply + 1] = looks and key or remove(key)
       else

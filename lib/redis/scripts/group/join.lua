@@ -2,21 +2,21 @@
 --
 -- KEYS   registry, stream, the member's own stream that wakes it; for a pattern group its line (line.lua), the
 --        history's state and its own state. If the member has a history (backfill.lua), they are followed by its
---        state, unless the group has a pattern, and its stream
+--        state, unless the group has a pattern, its index of types if a new group starts an hour back, and its stream
 -- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
 --        the member's own stream (ms), the member's name, the newest entry that it knows of or "" (no
 --        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call or 0, followed by
 --        "?" if it may have missed the notice of a purge. If it has a history:
 --        the epoch of the one in which it last saw the group or "", the position after which a new group starts
 --        or "", the position of the subscribe call if it is later or "", the retention_used() from which a copy is
---        urgent (pace.lua), the limits of age, events and bytes, and for a pattern group the channel prefix and
+--        urgent (pace.lua), the limits of age, events and bytes, the channel prefix, and for a pattern group
 --        its key option
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
 --        pending, age (figures.lua), 1: the group is paused, the result of continue_backfill(), the time of the
 --        last loss or 0, the mark of a purge (purge_mark.lua) or "0-0", the maxmemory-policy if it lets Redis
 --        evict keys and this is the bus's first call or "", the gap of backfill.lua or "", the remainder of a paced
---        copy (uncopied.lua) or 0, its retention_used() or 0}
+--        copy (uncopied.lua) or 0, its retention_used() or 0, the guard of look_back.lua or ""}
 --
 -- Before a lifetime that is only its default, a guest puts "?" and a service ">".
 --
@@ -55,13 +55,22 @@ if refusal then return refusal end
 --@include group/includes/purge_mark.lua
 local paused, limit, missed, lost, removed, ttl, begun = fields_of_group(name, channel)
 
--- A default never brings the end forward. A guest's also yields to the stored group.ttl, which earlier releases lack.
+local copy, stored_ttl = unpack(redis.call('HMGET', registry, missed, ttl))
+
+-- With the default group.ttl of seven days, a large backlog is removed after one.
+local DEFAULT_LEAD_MS = 6 * 86400000
+
+-- A default never brings the end forward, nor the removal of a large backlog (forget.lua). A guest's also yields to the
+-- stored group.ttl, which earlier releases lack.
 local function end_of_group(till)
   local mark, own = string.match(lifetime, '^(%D?)(%d+)$')
   local earliest = mark ~= '' and tonumber(till) or 0
-  if mark == '?' then return math.max(earliest, now + (redis.call('HGET', registry, ttl) or own), now + bell_ttl) end
-  redis.call('HSET', registry, ttl, own)
-  return math.max(earliest, now + own)
+  local stored, stored_lead = split_ttl(till and stored_ttl)
+  if mark == '?' and stored then return math.max(earliest, now + stored, now + bell_ttl) end
+  local ends = math.max(earliest, now + own)
+  local lead = mark ~= '' and math.min(DEFAULT_LEAD_MS, ends - earliest + stored_lead) or 0
+  redis.call('HSET', registry, ttl, lead > 0 and own .. '.' .. whole(lead) or own)
+  return ends
 end
 
 -- Returns whether the group was registered. A new group inherits no settings from an expired one of the same name.
@@ -86,20 +95,25 @@ local function is_lost(id, delivered, newest)
       is_after(id, redis.call('HGET', registry, removed) or '0-0')
 end
 
-local is_copying = has_history and redis.call('HGET', registry, missed)
+local is_copying = has_history and copy
 local is_full = (is_copying or start) and is_oom(redis.pcall('HSETNX', registry, '', '1'))
 allow_oom(registry)
 discount_downtime(registry, tonumber(bell_ttl))
-local existed, copied, gap, used, uncopied = register(), 0, nil, nil, nil
+local existed, copied, gap, used, uncopied, guard = register(), 0, nil, nil, nil, nil
 -- The group starts at the stream's beginning, because publishers may have been there first.
 local created = redis.pcall('XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM')
 if created.err and not string.find(created.err, 'BUSYGROUP') then return created end
 if is_copying or has_history and not existed then
   local subscribed, prefix, key_option = ARGV[12] ~= '' and ARGV[12], ARGV[17], ARGV[18]
   local urgent_from, retention = tonumber(ARGV[13]), {ARGV[14], ARGV[15], ARGV[16]}
+  local state, history, is_member = KEYS[line and 5 or 4], KEYS[#KEYS], true
+  local latest = #KEYS == (line and 8 or 6) and KEYS[#KEYS - 1]
   --@include group/includes/uncopied.lua
   --@include group/includes/backfill.lua
-  if not existed and not created.err then begin_backfill() end
+  if not existed and not created.err then
+    --@include group/includes/begin_backfill.lua
+    begin_backfill()
+  end
   copied = continue_backfill()
   if used and copied ~= FINISHED then
     uncopied = count_uncopied(redis.call('HGET', registry, missed), state, history, line)
@@ -127,4 +141,4 @@ return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
         is_lost(known_entry, delivered, newest) and known_entry or '0-0',
         counts.waiting, counts.in_flight, counts.retrying, counts.pending, counts.age,
         is_paused and 1 or 0, copied, tonumber(lost_at) or 0, purge_mark(all) or '0-0',
-        policy or '', gap or '', uncopied or 0, uncopied and used or 0}
+        policy or '', gap or '', uncopied or 0, uncopied and used or 0, guard or ''}

@@ -175,7 +175,7 @@ START_TEST(letters_expire)
     bus_publish(bus, "job", "{}");
     expect_stat(bus, "group_dead", 1, SOON);
     evbus_list_free(expect_letters(0));
-    expect_groups("\"dead\":0,\"retrying\":0,\"dead_dropped\":0,");
+    expect_groups("\"dead\":0,\"retrying\":0,\"dead_dropped\":1,");
 }
 END_TEST
 

@@ -578,7 +578,7 @@ END_TEST
 #define MEMBER(name, ttl_ms)                                                                       \
     run(EVB_SCRIPT_MEMBER, "3", "g", "g:" name ":a", "bell", "a", name, ttl_ms, "control",         \
         "90000", "me", "0-0", "", NULL)
-#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0 0-0   0 0}"
+#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0 0-0   0 0 }"
 #define WITH_GROUPS "7", "s", "t", "m", "l", "g", STREAM, "g:audit:a"
 #define TAGGED(...)                                                                                \
     run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", "1", "0", "60000", "100", "1000000", __VA_ARGS__, NULL)
@@ -1020,7 +1020,11 @@ START_TEST(forgets_many)
     ck_assert_int_eq(removed[0], 256);
     ck_assert_int_eq(removed[1], 256);
     ck_assert_int_eq(removed[2], CHANNELS + GROUPS - 512);
-    ck_assert_int_eq(server_command(server, "HLEN g"), 1); /* (seen) */
+    ck_assert_int_eq(server_command(server, "HLEN g"), 1 + CHANNELS + GROUPS); /* (seen), (ended) */
+
+    server_command(server, "HSET g %s 1", "(ended) workers:c0");
+    ck_assert_str_eq(FORGET("1", "g"), "{}");
+    ck_assert_int_eq(server_command(server, "HLEN g"), CHANNELS + GROUPS);
 }
 END_TEST
 

@@ -12,6 +12,15 @@ local function fields_of_group(name, channel)
          '(removed) ' .. suffix, '(ttl) ' .. suffix, '(begun) ' .. suffix
 end
 
+-- The field (ttl) is "TTL" or "TTL.LEAD": a group with a large backlog is removed LEAD ms before its end. Returns both.
+local function split_ttl(text)
+  local ttl, lead = string.match(text or '', '^(%d+)%.?(%d*)$')
+  return tonumber(ttl or ''), tonumber(lead or '') or 0
+end
+
+-- The field with the time at which a group was removed. It lasts for as long as a new group looks back (look_back.lua).
+local function ended_field(name, channel) return '(ended) ' .. name .. ':' .. channel end
+
 -- Returns "group=until" of each other group of the channel, and this group's end, or false if it is not registered.
 local function other_groups(registry, name, channel)
   local others, own_end = {}, false

@@ -1,0 +1,8 @@
+/* group_rescue.h - keeps the jobs that a group has yet to copy from the history. Loop only. */
+#ifndef EVB_GROUP_RESCUE_H
+#define EVB_GROUP_RESCUE_H
+#include "bus/bus.h"
+
+void evb_group_rescue_all(struct evbus *bus); /* with each heartbeat, of any bus */
+
+#endif

@@ -1,0 +1,44 @@
+-- begin_backfill(): the part of join.lua that plans the copy (backfill.lua) for a group that was missing.
+--
+--@reads channel, group, history, is_after, key_option, known_epoch, large, last, latest, listed_groups, locate
+--@reads matches, missed, name, now, number_of, prefix, registry, start, state, subscribed, time_of, type_matches, whole
+--@assigns gap, guard
+
+-- A deleted group of the same name may still be listed.
+local function unlist()
+  local list, kept = redis.call('HGET', registry, '(patterns)') or '', ''
+  for row in string.gmatch(list, '[^\n]*\n') do
+    local other, _, other_prefix, pattern = listed_groups(row)()
+    if other ~= name or other_prefix .. pattern ~= channel then kept = kept .. row end
+  end
+  if kept == '' then return redis.call('HDEL', registry, '(patterns)') end
+  redis.call('HSET', registry, '(patterns)', kept)
+end
+
+local function plan_copy(from, to, pace)
+  if group then redis.call('HSET', group.state, 'at', from) end
+  if from == last or group and pace == '' then return end
+  redis.call('HSET', registry, missed, from .. ' ' .. to .. pace)
+  if not group then return end
+  redis.call('HSET', group.state, 'key', (string.gsub(key_option == '' and 'none' or key_option, '^%a+', string.lower)))
+  unlist()
+end
+
+local function begin_backfill()
+  local is_refill = known_epoch and redis.call('HGET', state, 'epoch') ~= known_epoch
+  if not last or not (is_refill or start) or group and redis.call('HGET', group.state, 'at') then return end
+  if is_refill then return plan_copy('0-0', last, '') end
+  local from = locate(start)
+  if latest then
+    --@include group/includes/look_back.lua
+    local earlier, newest = look_back(start)
+    if earlier then
+      local reported = gap
+      earlier = locate(earlier)
+      gap = reported -- a history may be shorter than an hour
+      return plan_copy(earlier, newest, ' paced first ' .. whole(number_of(from)))
+    end
+  end
+  if subscribed and start == '0-0' then locate(subscribed) end -- from=all has a gap only from the subscribe call on
+  plan_copy(from, last, subscribed and ' paced' or '')
+end

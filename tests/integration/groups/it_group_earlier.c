@@ -1,0 +1,295 @@
+/* it_group_earlier.c - a new group without from= runs the jobs of the last hour first, unless a
+ * group of the same name may have run them. */
+#include "base/list.h"
+#include "harness/bus.h"
+#include "harness/commandstats.h"
+#include "harness/must.h"
+#include "harness/program.h"
+#include "harness/recorder.h"
+#include "harness/soon.h"
+#include "harness/suite.h"
+#include "harness/until.h"
+#include <stdlib.h>
+#include <string.h>
+
+#define SKIPPED "group g is new, and skips the jobs"
+#define HISTORY "evbus:history:{0}"
+
+enum { MANY = 1500 }; /* more than a group copies at once */
+
+static const char *const patterns[] = {"job.a", "job.*"};
+
+static struct server *server;
+static evbus *producer, *worker;
+static struct recorder handled;
+static atomic_int gaps, is_held;
+static int total;
+
+static evbus *open_bus(const char *setting, const char *value)
+{
+    evbus *bus = server_bus(server, setting, value, NULL);
+    bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
+    expect_connected(bus, SOON);
+    return bus;
+}
+
+static void set_up(void)
+{
+    server = server_start(NULL);
+    recorder_init(&handled);
+    producer = open_bus(NULL, NULL);
+}
+
+static void tear_down(void)
+{
+    bus_end(producer);
+    server_free(server);
+    recorder_fini(&handled);
+}
+
+static void store_with(const char *type, int count, unsigned flags)
+{
+    for (int i = 0; i < count; i++) {
+        evbus_event *event = event_numbered(type, 0, ++total, 0);
+        must(evbus_publish_event(producer, event, flags) > 0);
+        evbus_event_unref(event);
+    }
+    must(evbus_flush(producer, suite_patience(SOON)) == 0);
+}
+
+static void store(const char *type, int count)
+{
+    store_with(type, count, 0);
+}
+
+static void store_others(int count)
+{
+    for (int i = 0; i < count; i++)
+        bus_publish(producer, "other", "1");
+    must(evbus_flush(producer, suite_patience(SOON)) == 0);
+}
+
+/* Times in Redis have a resolution of a millisecond. */
+static void pass_milliseconds(void)
+{
+    int64_t now_us = now_wall_us();
+    EXPECT_SOON(now_wall_us() > now_us + 10000);
+}
+
+static int handle(evbus_sub *sub, evbus_event *event, void *user)
+{
+    while (is_held)
+        nap_us(5000);
+    return recorder_handle(sub, event, user);
+}
+
+static void start_worker(const char *pattern, const char *options)
+{
+    worker = open_bus(NULL, NULL);
+    log_watch(worker);
+    must_subscribe(worker, pattern, options, handle, &handled);
+}
+
+static bool has_in_report(const char *text)
+{
+    char *report = evbus_groups_json(producer, NULL, suite_patience(SOON));
+    must(report);
+    bool found = strstr(report, text) != NULL;
+    free(report);
+    return found;
+}
+
+/* A last job follows all others, so that `count` is final. It includes that job. */
+static void finish_worker(const char *type, int count)
+{
+    store(type, 1);
+    is_held = 0;
+    EXPECT_SOON(recorder_has(&handled, 0, total) && recorder_received(&handled) >= count);
+    EXPECT_SOON(!has_in_report("\"copying\":true"));
+    must_close(worker);
+    ck_assert_int_eq(recorder_received(&handled), count);
+    ck_assert_int_eq(handled.doubled + handled.foreign + gaps, 0);
+}
+
+static void trim(int kept)
+{
+    ck_assert_int_gt(server_command(server, "XTRIM " HISTORY " MAXLEN %d", kept), 0);
+}
+
+/* ---- earlier jobs ---- */
+
+START_TEST(earlier_jobs_run_before_live_ones)
+{
+    store("job.a", MANY);
+    store_others(10);
+    is_held = 1;
+    start_worker(patterns[_i], "group=g deliver=workers key=all size=4");
+    store("job.a", 20);
+    ck_assert(has_in_report("\"copying\":true"));
+    finish_worker("job.a", total + 1);
+    ck_assert_int_eq(handled.reordered, 0);
+    ck_assert_int_eq(log_warnings("group g"), 0);
+}
+END_TEST
+
+START_TEST(unstored_job_reaches_a_group_that_is_copying)
+{
+    store("job.a", MANY);
+    is_held = 1;
+    start_worker("job.a", "group=g deliver=workers key=all size=4");
+    store("job.a", 1); /* so that the publisher knows the group */
+    store_with("job.a", 1, EVBUS_NO_HISTORY);
+    finish_worker("job.a", total + 1);
+}
+END_TEST
+
+/* The job under a limit enters the group directly, so the copy must not include it. */
+START_TEST(direct_job_is_not_copied_again)
+{
+    store("job.a", MANY);
+    is_held = 1;
+    start_worker("job.a", "group=g deliver=workers key=all size=4");
+    must(evbus_group_limit(producer, "job.a", "g", 10 * MANY, suite_patience(SOON)) == 1);
+    store("job.a", 1);
+    must(evbus_group_limit(producer, "job.a", "g", 0, suite_patience(SOON)) == 1);
+    finish_worker("job.a", total + 1);
+}
+END_TEST
+
+START_TEST(other_types_are_not_read)
+{
+    store_others(MANY);
+    pass_milliseconds();
+    start_worker(patterns[_i], "group=g");
+    ck_assert_int_lt(server_calls(server, "xrange"), MANY / 32);
+    finish_worker("job.a", 1);
+}
+END_TEST
+
+START_TEST(short_history_is_no_gap)
+{
+    store("job.a", 30);
+    trim(10);
+    start_worker(patterns[_i], "group=g");
+    finish_worker("job.a", 10 + 1);
+}
+END_TEST
+
+/* Only the jobs since the subscribe call are owed to the group. */
+START_TEST(trimming_during_the_copy_is_a_gap_only_for_live_jobs)
+{
+    enum { LIVE = 20 };
+    bool loses_live = _i >= 2;
+    store("job.a", MANY);
+    pass_milliseconds();
+    is_held = 1;
+    start_worker(patterns[_i % 2], "group=g deliver=workers key=all size=4");
+    must(evbus_group_pause(producer, patterns[_i % 2], "g", suite_patience(SOON)) == 1);
+    store("job.a", LIVE);
+    trim(loses_live ? LIVE - 1 : LIVE + 1);
+    must(evbus_group_resume(producer, patterns[_i % 2], "g", suite_patience(SOON)) == 1);
+    is_held = 0;
+    EXPECT_SOON(recorder_has(&handled, 0, total));
+    if (loses_live)
+        expect_count(&gaps, 1, SOON);
+    must_close(worker);
+    ck_assert_int_eq(gaps, loses_live);
+}
+END_TEST
+
+/* ---- guards ---- */
+
+static void run_and_delete(const char *pattern)
+{
+    start_worker(pattern, "group=g");
+    finish_worker("job.a", 1);
+    must(evbus_group_delete(producer, pattern, "g", suite_patience(SOON)) == 0);
+    pass_milliseconds();
+}
+
+START_TEST(deleted_group_runs_only_later_jobs_and_the_remedy_works)
+{
+    run_and_delete(patterns[_i]);
+    store("job.a", 5);
+    start_worker(patterns[_i], "group=g");
+    finish_worker("job.a", total + 1);
+    ck_assert_int_eq(log_count(SKIPPED, "a removed group"), 1);
+
+    must(evbus_group_delete(producer, patterns[_i], "g", suite_patience(SOON)) == 0);
+    recorder_fini(&handled);
+    recorder_init(&handled);
+    start_worker(patterns[_i], "group=g from=all");
+    finish_worker("job.a", total + 1);
+    ck_assert_int_eq(log_count(SKIPPED), 1);
+}
+END_TEST
+
+START_TEST(guard_that_skips_nothing_is_silent)
+{
+    store_others(5);
+    start_worker("job.a", "group=g");
+    must_close(worker);
+    must(evbus_group_delete(producer, "job.a", "g", suite_patience(SOON)) == 0);
+    pass_milliseconds();
+    store("job.a", 5);
+    start_worker("job.a", "group=g");
+    finish_worker("job.a", 5 + 1);
+    ck_assert_int_eq(log_count(SKIPPED), 0);
+}
+END_TEST
+
+static const struct {
+    const char *before, *pattern, *options;
+    bool is_deleted;
+    int earlier, warnings;
+} changes[] = {
+    {"job.a", "job.*", "group=g", false, 0, 1}, {"job.*", "job.a", "group=g", false, 0, 1},
+    {"*.a", "job.>", "group=g", false, 0, 1},   {"glob:jo?.a", "job.*", "group=g", false, 0, 1},
+    {"job.*", "job.a", "group=g", true, 0, 1},  {"job.*", "job.a", "group=g from=now", false, 0, 0},
+    {"job.b", "job.a", "group=g", false, 1, 0}, {"*.b", "*.a", "group=g", false, 1, 0},
+    {"job.*", "job.a", "group=h", false, 1, 0},
+};
+
+START_TEST(changed_pattern_reruns_nothing)
+{
+    start_worker(changes[_i].before, "group=g");
+    must_close(worker);
+    store("job.a", 1);
+    if (changes[_i].is_deleted)
+        must(evbus_group_delete(producer, changes[_i].before, "g", suite_patience(SOON)) == 1);
+    pass_milliseconds();
+
+    start_worker(changes[_i].pattern, changes[_i].options);
+    finish_worker("job.a", changes[_i].earlier + 1);
+    ck_assert_int_eq(log_count(SKIPPED, "with another pattern"), changes[_i].warnings);
+}
+END_TEST
+
+START_TEST(tool_names_its_own_flag)
+{
+    char *argv[] = {
+        (char *)program_built("evbus"), "sub", "-s", server->socket, "--group", "g", "job.a", NULL};
+    run_and_delete("job.a");
+    struct program *tool = program_start_tool(NULL, argv);
+    program_expect_err(tool, "; --since now silences this warning");
+    program_expect_err(tool, "subscribe with --since all, which");
+    program_free(tool);
+}
+END_TEST
+
+int main(int argc, char **argv)
+{
+    Suite *suite = suite_create("the earlier jobs of a new group");
+    suite_use_fixture(set_up, tear_down);
+    suite_add_loop(suite, NULL, earlier_jobs_run_before_live_ones, 120, 2);
+    suite_add(suite, NULL, unstored_job_reaches_a_group_that_is_copying, 120);
+    suite_add(suite, NULL, direct_job_is_not_copied_again, 120);
+    suite_add_loop(suite, NULL, other_types_are_not_read, 120, 2);
+    suite_add_loop(suite, NULL, short_history_is_no_gap, 120, 2);
+    suite_add_loop(suite, NULL, trimming_during_the_copy_is_a_gap_only_for_live_jobs, 120, 4);
+    suite_add_loop(suite, NULL, deleted_group_runs_only_later_jobs_and_the_remedy_works, 120, 2);
+    suite_add(suite, NULL, guard_that_skips_nothing_is_silent, 120);
+    suite_add_loop(suite, NULL, changed_pattern_reruns_nothing, 120, EVB_COUNT(changes));
+    suite_add(suite, NULL, tool_names_its_own_flag, 120);
+    return suite_run(suite, argc, argv);
+}
