@@ -228,8 +228,7 @@ evbus *evbus_default(void);
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
 /* Call this before unsubscribing, closing or exit() if the program is ending because of an error.
- * It applies to running events that closing leaves unfinished: a sole job uses an attempt, several
- * jobs stay pending, and a durable subscription or leader counts a crash. */
+ * A durable subscription or leader whose running event stays unfinished then counts a crash. */
 int evbus_note_crash(evbus *bus);
 /* The last step of a shutdown; see evbus_close(). Without closing, it sends the outbox for up to
  * close.timeout, as the process does at exit. Events that remain are dropped and logged. Waits for

@@ -24,7 +24,7 @@ const (
 // more to clean up. When it gives up, it cancels the context of the handlers that still run, and its error
 // says what it was waiting for. It also fails for dropped events that Flush has not reported.
 //
-// If a panic runs Close as a deferred call, the events that stay unfinished count as after a crash: see
+// If a panic runs Close as a deferred call, a Durable or Leader with an unfinished event counts a crash: see
 // "man 3 evbus_note_crash".
 func (b *Bus) Close() error {
 	return b.close(func() error {

@@ -43,27 +43,10 @@ func survive() {
 	panic("a harmless mistake")
 }
 
-// The channel has read the second job ahead, which does not make the first one of several. The jobs of parallel
-// tests would.
-func TestCloseInAPanicUsesAnAttempt(t *testing.T) {
-	redis := withTwoJobs(t)
-	equal(t, takeAndClose(t, redis, func() { panic("a mistake") }, evbus.Group("crew")), 1)
-
-	jobs, err := redis.open("next").Subscribe(background, "job", evbus.Group("crew"))
-	must(t, err)
-	attempts := 0
-	for i := 0; i < 2; i++ {
-		job := take(t, jobs)
-		attempts += job.Attempt
-		must(t, job.Ack())
-	}
-	equal(t, attempts, 2+1)
-}
-
-func TestCloseAfterARecoveredPanicUsesNoAttempt(t *testing.T) {
+func TestCloseInAPanicUsesNoAttempt(t *testing.T) {
 	t.Parallel()
 	redis := withTwoJobs(t)
-	equal(t, takeAndClose(t, redis, survive, evbus.Group("crew")), 1)
+	equal(t, takeAndClose(t, redis, func() { panic("a mistake") }, evbus.Group("crew")), 1)
 
 	jobs, err := redis.open("next").Subscribe(background, "job", evbus.Group("crew"))
 	must(t, err)

@@ -102,27 +102,18 @@ async function closeBus(bus, answers, subscriptions, timeout) {
 const atExit = new Map();
 
 /**
- * The library decides what the started events count as. A sole one fails here, so that it gets the exit status as its
- * reason, and an attempt is used also with a claim.
+ * The library decides what the started events count as.
  * @param {InstanceType<typeof import('./subscription.js').Subscription>[]} subscriptions of all buses
- * @param {number} code
  */
-function crashAll(subscriptions, code) {
+function crashAll(subscriptions) {
   for (const { handle } of atExit.values()) C.evbus_note_crash(handle);
-  for (const subscription of subscriptions) subscription.close(); // returns the events that were only read ahead
-
-  const suspects = subscriptions.reduce((sum, { attemptsRunning }) => sum + attemptsRunning, 0);
-  for (const subscription of subscriptions) {
-    if (suspects === 1 && subscription.attemptsRunning === 1)
-      subscription.abandon(`the process exited with status ${code}`);
-    else subscription.crash();
-  }
+  for (const subscription of subscriptions) subscription.crash();
 }
 
 // No handler can finish any more.
 process.on('exit', (code) => {
   const all = [...atExit.values()].flatMap(({ subscriptions }) => [...subscriptions]);
-  if (isFailure(code)) crashAll(all, code);
+  if (isFailure(code)) crashAll(all);
 
   for (const bus of atExit.values()) {
     for (const subscription of bus.subscriptions) subscription.abandon();

@@ -213,20 +213,11 @@ class Subscription {
     return this.#running > 0 || this.#deliveries.size > 0 || this.stats().queued > 0;
   }
 
-  /**
-   * Ends it without waiting for the events in flight, which are returned.
-   * @param {string} [failure] they have failed instead, for this reason
-   */
-  abandon(failure) {
+  /** Ends it without waiting for the events in flight, which are returned. */
+  abandon() {
     this.close();
-    for (const delivery of this.#deliveries) this.#deliveries.giveUp(delivery, failure);
+    for (const delivery of this.#deliveries) this.#deliveries.giveUp(delivery);
     this.#free();
-  }
-
-  /** The number of started events for which a crash can use an attempt. */
-  get attemptsRunning() {
-    if (!this.#options.countsDrops) return 0;
-    return [...this.#deliveries].filter((one) => one.isStarted && !one.isCompletedByProgram).length;
   }
 
   /** Like abandon(), after evbus_note_crash(): freeing the queue first lets the library judge the started events. */

@@ -4,7 +4,6 @@
 #include "bus/backpressure.h"
 #include "bus/feature.h"
 #include "config/config.h"
-#include "local/crash.h"
 
 enum { REPORT_EVERY_MS = 1000, CLOSE_STALLED_MS = 2000, NO_MEMORY_MS = 100 };
 
@@ -87,7 +86,6 @@ int evb_flow_control_init(struct evbus *bus)
 void evb_flow_control_fini(struct evbus *bus)
 {
     evb_timer_fini(&bus->flows.timer);
-    evb_crash_forget_suspects(&bus->flows);
 }
 
 int evb_flow_control_attach(evbus_sub *sub, const struct evb_sub_options *options)

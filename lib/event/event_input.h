@@ -55,14 +55,12 @@ struct evb_input {
     uint64_t term; /* of a leader's event: the term that it was delivered in; else 0 */
 
     /* atomic */
-    atomic_bool closed;      /* it is completed: later events are not its follow-ups */
-    atomic_bool overflowed;  /* the full outbox has dropped a follow-up */
-    atomic_bool lost;        /* a follow-up has ended unconfirmed for another reason */
-    atomic_bool premature;   /* a pull has completed it while another thread was handling it */
-    atomic_int unsafe;       /* follow-ups that it has to wait for */
-    _Atomic int64_t output;  /* the outbox share of all its follow-ups (local/flow.h) */
-    atomic_uint crash_notes; /* of a job, when it began (local/crash.h) */
-    atomic_bool is_suspect;  /* the job was one of several that a crash has interrupted */
+    atomic_bool closed;     /* it is completed: later events are not its follow-ups */
+    atomic_bool overflowed; /* the full outbox has dropped a follow-up */
+    atomic_bool lost;       /* a follow-up has ended unconfirmed for another reason */
+    atomic_bool premature;  /* a pull has completed it while another thread was handling it */
+    atomic_int unsafe;      /* follow-ups that it has to wait for */
+    _Atomic int64_t output; /* the outbox share of all its follow-ups (local/flow.h) */
     struct evb_run run;
     /* Ref, or NULL. It has the follow-ups of a thread that took several inputs in one call. */
     struct evb_input *_Atomic batch;

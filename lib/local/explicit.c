@@ -394,10 +394,7 @@ void evb_explicit_abandon(evbus_sub *sub)
     struct flight flight;
     evb_sub_end(sub);
     while (take_flight(sub, &flight)) {
-        struct evb_result result = {.answer = EVB_ANSWER_NOT_CALLED};
-        if (sub->source == EVB_SOURCE_GROUP)
-            result = evb_crash_give_up_job(flight.call.event->input);
-        land(&flight, &result);
+        land(&flight, &(struct evb_result){.answer = EVB_ANSWER_NOT_CALLED});
         evb_flights_leave(explicit_of(sub)->flights);
     }
 }

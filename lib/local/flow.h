@@ -96,7 +96,6 @@ struct evb_flows { /* of a bus */
 
     /* atomic; see crash.h */
     atomic_uint crash_notes; /* calls of evbus_note_crash() */
-    atomic_int suspects;     /* jobs that were given up together after such a call */
 };
 
 struct evb_flow {

@@ -41,9 +41,9 @@ function run(name, options, body, publishes) {
 }
 
 for (const [name, [body, isCrash]] of Object.entries(ends)) {
-  test(`the end '${name}' uses ${isCrash ? 'an' : 'no'} attempt`, () => {
+  test(`the end '${name}' uses no attempt`, () => {
     assert.equal(run(name, { group: 'crew' }, body, true), 1);
-    assert.equal(run(name, { group: 'crew' }, 'process.exit(0)', false), isCrash ? 2 : 1);
+    assert.equal(run(name, { group: 'crew' }, 'process.exit(0)', false), 1);
   });
 
   test(`the end '${name}' counts ${isCrash ? 'a' : 'no'} crash at a checkpoint`, () => {

@@ -101,19 +101,11 @@ test('a bus with settings reads EVBUS_REDIS_URL unless env is false', async () =
   assert.equal(stdout, 'false\ntrue\nfalse\n');
 });
 
-test('a crash in a handler counts as an attempt, and an exit does not', async () => {
-  const work = (end) => `
-    await bus.on('risky', (job) => { console.log(job.attempt); ${end} }, { group: 'workers' }).ready();`;
-  assert.equal((await run(`${work('process.exit(0)')} bus.publish('risky');`)).stdout, '1\n');
-  await assert.rejects(run(work('process.exit(3)')), { stdout: '1\n' });
-  assert.equal((await run(work('process.exit(0)'))).stdout, '2\n');
-});
-
 for (const [how, crash] of Object.entries({
   rejection: `Promise.reject(new Error('a mistake'))`,
   exitCode: `process.exitCode = 1, subscription.unref()`, // Node.js then runs its cleanup hooks, as in a worker
 })) {
-  test(`a crash by ${how} leaves several jobs pending, and sends the outbox`, async (t) => {
+  test(`a crash by ${how} returns the running jobs, and sends the outbox`, async (t) => {
     const program = `
       let started = 0;
       const subscription = bus.on('${how}', async ({ signal }) => {
@@ -126,13 +118,13 @@ for (const [how, crash] of Object.entries({
     const bus = new Bus(redis.settings);
     t.after(() => bus.close());
     const [{ waiting, in_hand, dead }] = await bus.groups(how);
-    assert.deepEqual({ waiting, in_hand, dead }, { waiting: 0, in_hand: 3, dead: 0 });
+    assert.deepEqual({ waiting, in_hand, dead }, { waiting: 3, in_hand: 0, dead: 0 });
     assert.equal((await bus.history({ type: `${how}.last.batch` })).length, 1);
   });
 }
 
 for (const [status, jobs] of [
-  [130, 1],
+  [1, 1],
   [143, 3],
 ]) {
   test(`exit status ${status} returns running jobs without using an attempt`, async (t) => {
@@ -151,23 +143,6 @@ for (const [status, jobs] of [
     assert.deepEqual(attempts, Array(jobs).fill(1));
   });
 }
-
-test('a crash fails the only job that is not acknowledged', async (t) => {
-  const program = `
-    let started = 0;
-    const subscription = bus.on('sole', async (job) => {
-      if (++started === 2) process.exit(1);
-      job.ack();
-      await new Promise(() => {});
-    }, { group: 'workers', concurrency: 2, retries: 0 });
-    await subscription.ready();
-    for (let i = 0; i < 2; i++) bus.publish('sole');`;
-  await assert.rejects(run(program), { code: 1 });
-  const bus = new Bus(redis.settings);
-  t.after(() => bus.close());
-  const [{ in_hand, dead }] = await bus.groups('sole');
-  assert.deepEqual({ in_hand, dead }, { in_hand: 0, dead: 1 });
-});
 
 test('a handler that blocks does not use up the timeouts of jobs that have not started', async () => {
   const program = `

@@ -33,7 +33,7 @@ class Crashes(WithRedis):
         self.assertTrue(fields)
         return "owner" in fields
 
-    def test_only_an_uncaught_exception_uses_an_attempt(self) -> None:
+    def test_no_end_uses_an_attempt(self) -> None:
         take = """
 jobs = bus.events("job", group="crew", from_="all")
 bus.subscribe("evbus.stopping", lambda _: jobs.cancel())  # or closing would wait for the job
@@ -41,7 +41,7 @@ job = jobs.get(30)
 print(job.attempt)
 """
         ends = [*HARMLESS_ENDS.values(), "job.requeue(); 1 / 0", "1 / 0", "job.ack()"]
-        self.assertEqual([int(self.run_program(take + end)) for end in ends], [1, 1, 1, 1, 1, 2])
+        self.assertEqual([int(self.run_program(take + end)) for end in ends], [1] * len(ends))
 
     def test_an_exception_in_a_loop_counts_a_crash(self) -> None:
         for name, (kind, retries) in enumerate([("durable", ""), ("durable", "retries=3"), ("leader", "")]):

@@ -6,7 +6,6 @@
 #include "base/err.h"
 #include "base/fork.h"
 #include "base/json.h"
-#include "local/crash.h"
 #include "local/follow_up.h"
 #include "local/shortage.h"
 #include <stdio.h>
@@ -20,18 +19,21 @@ enum {
     FAILED,
     REJECTED,
     RETURNED,
+    INTERRUPTED, /* returned after it had begun, by a subscription or bus that is ending */
     POSTPONED,
     DISCARDED,
     TAKEN_BACK,
+    GIVEN_UP, /* taken back after it had begun */
     TIMED_OUT,
     STATES
 };
 
 static const enum evb_answer outcome_of[STATES] = {
-    [HANDLED] = EVB_ANSWER_HANDLED,       [FAILED] = EVB_ANSWER_FAILED,
-    [RETURNED] = EVB_ANSWER_NOT_CALLED,   [DISCARDED] = EVB_ANSWER_NOT_CALLED,
-    [TAKEN_BACK] = EVB_ANSWER_NOT_CALLED, [TIMED_OUT] = EVB_ANSWER_FAILED,
-    [REJECTED] = EVB_ANSWER_FAILED,       [POSTPONED] = EVB_ANSWER_NOT_CALLED};
+    [HANDLED] = EVB_ANSWER_HANDLED,        [FAILED] = EVB_ANSWER_FAILED,
+    [RETURNED] = EVB_ANSWER_NOT_CALLED,    [DISCARDED] = EVB_ANSWER_NOT_CALLED,
+    [TAKEN_BACK] = EVB_ANSWER_NOT_CALLED,  [TIMED_OUT] = EVB_ANSWER_FAILED,
+    [REJECTED] = EVB_ANSWER_FAILED,        [POSTPONED] = EVB_ANSWER_NOT_CALLED,
+    [INTERRUPTED] = EVB_ANSWER_NOT_CALLED, [GIVEN_UP] = EVB_ANSWER_NOT_CALLED};
 
 static struct evb_hold *hold_of(struct evb_delivery *delivery)
 {
@@ -82,8 +84,6 @@ static bool end(struct evb_hold *hold, int from, int to, const evbus_event *even
 {
     if (!moves(hold, from, to))
         return false;
-    if (from == BEGUN)
-        evb_crash_end_job();
     evb_input_close(hold->input);
     if (outcome_of[to] != EVB_ANSWER_FAILED) {
         atomic_store(&hold->base.retry_by_ms, EVB_RETRY_IN_TIME);
@@ -172,7 +172,6 @@ static bool begin(struct evb_delivery *delivery)
     struct evb_hold *hold = hold_of(delivery);
     if (evb_hold_has_lapsed(hold) || !moves(hold, WAITING, BEGUN))
         return false;
-    evb_crash_begin_job(hold->input);
     if (hold->timeout_ms)
         atomic_store(&hold->deadline_ms, evb_clock_mono_ms() + hold->timeout_ms);
     return true;
@@ -200,6 +199,19 @@ static int state_after(const struct evb_hold *hold, const struct evb_result *res
     return hold->base.is_expired ? DISCARDED : HANDLED;
 }
 
+/* Asks the input, because the thread that ends the delivery releases `sub`. */
+static bool is_ending(const struct evb_hold *hold)
+{
+    return !evb_bus_is_open(hold->bus) ||
+           (hold->input && atomic_load(&hold->input->sub->state) != EVB_SUB_LIVE);
+}
+
+static bool was_taken_back(const struct evb_hold *hold)
+{
+    int state = atomic_load(&hold->state);
+    return state == TAKEN_BACK || state == GIVEN_UP;
+}
+
 static int conclude(evbus_event *event, const struct evb_result *result)
 {
     static const struct evb_result returned = {.answer = EVB_ANSWER_NOT_CALLED};
@@ -214,10 +226,11 @@ static int conclude(evbus_event *event, const struct evb_result *result)
     if (evb_shortage_excuses(hold->input, result))
         result = &returned;
     int state = state_after(hold, result);
-    if (!end(hold, BEGUN, state, event, result->reason) &&
+    int if_begun = state == RETURNED && is_ending(hold) ? INTERRUPTED : state;
+    if (!end(hold, BEGUN, if_begun, event, result->reason) &&
         !end(hold, WAITING, state, event, result->reason))
         return evb_fail(EVBUS_ENOENT,
-                        atomic_load(&hold->state) == TAKEN_BACK
+                        was_taken_back(hold)
                             ? "the event was returned to its group: another member gets it"
                             : "the event has been settled already; without ack=explicit, a "
                               "queue acknowledges it at the thread's next pull");
@@ -292,7 +305,7 @@ void evb_hold_unref(struct evb_hold *hold)
 bool evb_hold_take_back(struct evb_hold *hold, bool begun)
 {
     return end(hold, WAITING, TAKEN_BACK, NULL, NULL) ||
-           (begun && end(hold, BEGUN, TAKEN_BACK, NULL, NULL));
+           (begun && end(hold, BEGUN, GIVEN_UP, NULL, NULL));
 }
 
 static void ignore_answer(struct evb_hold *hold)
@@ -302,16 +315,23 @@ static void ignore_answer(struct evb_hold *hold)
 
 bool evb_hold_take_returned(struct evb_hold *hold)
 {
-    if (atomic_load(&hold->state) != RETURNED)
+    int state = atomic_load(&hold->state);
+    if (state != RETURNED && state != INTERRUPTED)
         return false;
     hold->answered = ignore_answer;
     return true;
 }
 
+bool evb_hold_is_interrupted(const struct evb_hold *hold)
+{
+    int state = atomic_load(&hold->state);
+    return state == INTERRUPTED || state == GIVEN_UP;
+}
+
 static bool is_taken_back(evbus_event *event, void *unused)
 {
     (void)unused;
-    return event->delivery && atomic_load(&hold_of(event->delivery)->state) == TAKEN_BACK;
+    return event->delivery && was_taken_back(hold_of(event->delivery));
 }
 
 void evb_hold_withdraw(evbus_sub *sub)

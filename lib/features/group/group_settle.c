@@ -11,7 +11,6 @@
 #include "features/group/group_retry.h"
 #include "features/request/request.h"
 #include "local/explicit.h"
-#include "local/crash.h"
 #include "local/follow_up.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -164,6 +163,24 @@ static bool has_reason(const struct evb_hold *hold)
     return (hold->back == EVB_BACK_FAILED || hold->back == EVB_BACK_FAILED_DELAYED) && hold->reason;
 }
 
+static void add_how(struct evb_args *args, const struct evb_group *group,
+                    const struct evb_hold *hold)
+{
+    const struct evb_group_wire *wire = &group->all->wire;
+    char prefix[40] = "";
+    if (evb_hold_is_interrupted(hold))
+        snprintf(prefix, sizeof prefix, "interrupted %lld ", (long long)group->all->delay_ms);
+    if (hold->back == EVB_BACK_TOO_BIG)
+        evb_words_printf(&args->values, "(>%zu)", wire->max_data);
+    else if (hold->back == EVB_BACK_LEFT)
+        evb_words_printf(&args->values, "%sleft %lld", prefix,
+                         (long long)wire->beat_ms * EVB_SILENT_BEATS);
+    else if (has_reason(hold))
+        evb_words_printf(&args->values, "%s %s", back_words[hold->back], hold->reason);
+    else
+        evb_words_printf(&args->values, "%s%s", prefix, back_words[hold->back]);
+}
+
 static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], size_t count)
 {
     const struct evb_group_wire *wire = &group->all->wire;
@@ -177,22 +194,15 @@ static bool send_backs(struct evb_group *group, struct evb_hold *const hold[], s
             delays = true;
         }
         EVB_WORDS(&args.values, checks ? name_with_event(hold[i], word) : entry->id);
-        if (hold[i]->back == EVB_BACK_TOO_BIG)
-            evb_words_printf(&args.values, "(>%zu)", wire->max_data);
-        else if (hold[i]->back == EVB_BACK_LEFT)
-            evb_words_printf(&args.values, "left %lld",
-                             (long long)wire->beat_ms * EVB_SILENT_BEATS);
-        else if (has_reason(hold[i]))
-            evb_words_printf(&args.values, "%s %s", back_words[hold[i]->back], hold[i]->reason);
-        else
-            EVB_WORDS(&args.values, back_words[hold[i]->back]);
+        add_how(&args, group, hold[i]);
+        delays = delays || evb_hold_is_interrupted(hold[i]);
         EVB_WORDS(&args.values, EVB_NUMBER(entry->times),
                   EVB_NUMBER(entry->idle_ms ? entry->idle_ms : group->all->reclaim_ms));
     }
     EVB_WORDS(&args.keys, group->name.key);
     EVB_WORDS(&args.values, wire->control);
     if (delays || group->feed)
-        EVB_WORDS(&args.keys, group->name.retry, group->name.reasons);
+        EVB_WORDS(&args.keys, group->name.retry, group->name.reasons, group->name.returns);
     if (group->feed)
         EVB_WORDS(&args.keys, group->feed->line);
     return evb_group_run(group, EVB_SCRIPT_REQUEUE, &args, on_requeued);
@@ -237,20 +247,8 @@ static bool keeps_place(const struct evb_group *group, const struct evb_hold *ho
     return hold->entry.times == 1 && !hold->entry.key[0] && !evb_group_has_live_member(group);
 }
 
-/* As if the process had been killed: the takeover counts the crash. */
-static void leave_pending(struct evb_group *group, struct evb_hold *hold)
-{
-    leave_member(hold);
-    let_go(hold);
-    evb_group_send_soon(group->all);
-}
-
 void evb_group_requeue_hold(struct evb_group *group, struct evb_hold *hold, enum evb_group_back how)
 {
-    if (hold->input && atomic_load(&hold->input->is_suspect)) {
-        leave_pending(group, hold);
-        return;
-    }
     if (how == EVB_BACK_UNBEGUN && keeps_place(group, hold))
         how = EVB_BACK_LEFT;
     leave_member(hold);
@@ -535,18 +533,6 @@ static void warn_of_running_jobs(const struct evb_group *group, const char *why,
                 group->name.group, count, evb_plural(count, "job", "jobs"), why, remedy);
 }
 
-/* True: the job was running, and has failed because of evbus_note_crash(). */
-static bool fail_if_crashed(struct evb_group *group, struct evb_hold *hold)
-{
-    if (!evb_hold_has_begun(hold))
-        return false;
-    struct evb_result result = evb_crash_give_up_job(hold->input);
-    if (result.answer != EVB_ANSWER_FAILED || !evb_hold_time_out(hold, result.reason))
-        return false;
-    evb_group_fail(group, hold, NULL);
-    return true;
-}
-
 void evb_group_give_back(struct evb_group *group, bool begun)
 {
     if (begun)
@@ -554,8 +540,6 @@ void evb_group_give_back(struct evb_group *group, bool begun)
                              "unsubscribe and finish the jobs, and then close");
     EVB_LIST_EACH(&group->hand, node) {
         struct evb_hold *hold = evb_container(node, struct evb_hold, node);
-        if (begun && fail_if_crashed(group, hold))
-            continue;
         if (evb_hold_take_back(hold, begun) || (begun && hold->awaits))
             evb_group_requeue_hold(group, hold, EVB_BACK_UNBEGUN);
     }

@@ -30,7 +30,8 @@ int evb_group_name_init(struct evb_group_name *name, const struct evb_group_wire
     name->key = evb_buf_take(&key);
     name->retry = name->channel && name->group ? evb_group_key(wire, name, "retry", NULL) : NULL;
     name->reasons = name->retry ? evb_group_key(wire, name, "reason", NULL) : NULL;
-    if (name->key && name->reasons)
+    name->returns = name->reasons ? evb_group_key(wire, name, "retry:returns", NULL) : NULL;
+    if (name->key && name->returns)
         return 0;
     evb_group_name_fini(name);
     return evb_fail_memory();
@@ -43,6 +44,7 @@ void evb_group_name_fini(struct evb_group_name *name)
     evb_free(name->key);
     evb_free(name->retry);
     evb_free(name->reasons);
+    evb_free(name->returns);
     *name = (struct evb_group_name){0};
 }
 

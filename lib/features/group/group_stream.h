@@ -28,6 +28,7 @@ struct evb_group_name { /* owned */
     char *key;     /* of the stream */
     char *retry;   /* key of the due times of its retries */
     char *reasons; /* key of the reasons for those retries */
+    char *returns; /* key of the counts of interrupted jobs */
 
     char epoch[EVB_EPOCH_TEXT]; /* of the history when the group was last seen; "": none */
 };

@@ -12,11 +12,10 @@
 
 enum { GIVE_UP_MS = 200 }; /* a timeout of closing that is meant to expire */
 
-static const char *const job_options[] = {"ack=explicit concurrency=2 key=none", "ack=call"};
 static const char *const holder_options[] = {
     "durable=totals", "durable=totals ack=explicit", "durable=totals ack=explicit retries=3",
     "leader=totals ack=explicit", "leader=totals ack=explicit retries=3"};
-enum { JOB_KINDS = 2, HOLDER_KINDS = 5, FIRST_EXPLICIT = 1 };
+enum { HOLDER_KINDS = 5, FIRST_EXPLICIT = 1 };
 
 struct worker {
     evbus *bus;
@@ -26,15 +25,12 @@ struct worker {
 
 static struct server *server;
 static evbus *admin;
-static const char *consumer; /* with a fixed name, pending jobs are redelivered at once */
 
-static void begin(int events)
+static void begin(void)
 {
-    consumer = "node";
     server = server_start(NULL);
     admin = server_bus(server, NULL);
-    for (int i = 0; i < events; i++)
-        bus_publish(admin, "job", i == 0 ? "1" : "2");
+    bus_publish(admin, "job", "1");
     must(evbus_flush(admin, WAIT) == 0);
 }
 
@@ -44,14 +40,12 @@ static void end(void)
     server_free(server);
 }
 
-/* A successor that had to wait for a lease or a takeover would fail the test. */
-static struct worker start(const char *kind, const char *options)
+/* A successor that had to wait for a lease would fail the test. */
+static struct worker start(const char *options)
 {
     char all[200];
-    snprintf(all, sizeof all, "%s %s from=all", kind, options);
-    evbus *bus =
-        server_bus(server, "lease.ttl", "1h", "group.reclaim", "1h", "group.retry.delay",
-                   strstr(kind, "group") ? "1ms" : "10m", "group.consumer", consumer, NULL);
+    snprintf(all, sizeof all, "%s from=all", options);
+    evbus *bus = server_bus(server, "lease.ttl", "1h", "group.retry.delay", "10m", NULL);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
     return (struct worker){bus, queue, must_confirm(evbus_queue_subscribe(queue, "job", all, 0))};
 }
@@ -70,105 +64,6 @@ static void stop(struct worker worker)
     evbus_queue_free(worker.queue);
     bus_end(worker.bus);
 }
-
-/* ---- jobs ---- */
-
-/* With retries=0, a job that had failed would not arrive. */
-static void expect_attempts(const char *group, int jobs, int attempt)
-{
-    struct worker next = start(group, "ack=explicit");
-    for (int i = 0; i < jobs; i++) {
-        evbus_event *job = must_take(next.queue);
-        ck_assert_int_eq(evbus_event_attempt(job), attempt);
-        must_ack(job);
-    }
-    stop(next);
-}
-
-START_TEST(sole_job_uses_an_attempt)
-{
-    begin(1);
-    for (int attempt = 1; attempt <= 2; attempt++) {
-        struct worker worker = start("group=crew retries=1", job_options[_i]);
-        evbus_event *job = must_take(worker.queue);
-        ck_assert_int_eq(evbus_event_attempt(job), attempt);
-        note_crash(worker);
-        stop(worker);
-        evbus_event_unref(job);
-    }
-
-    struct worker last = start("group=crew retries=1", job_options[_i]);
-    EXPECT_SOON(server_command(server, "EXISTS evbus:dead:{0}:letters") == 1);
-    stop(last);
-    end();
-}
-END_TEST
-
-START_TEST(prefetched_job_uses_no_attempt)
-{
-    begin(2);
-    struct worker worker = start("group=crew retries=0", job_options[_i]);
-    evbus_event *job = must_take(worker.queue);
-    expect_stat(worker.bus, "group_deliveries", 2, SOON);
-    note_crash(worker);
-    stop(worker);
-    evbus_event_unref(job);
-
-    struct worker next = start("group=crew retries=0", "ack=explicit");
-    job = must_take(next.queue);
-    ck_assert_str_eq(evbus_event_data(job, NULL), "2");
-    ck_assert_int_eq(evbus_event_attempt(job), 1);
-    must_ack(job);
-    stop(next);
-    end();
-}
-END_TEST
-
-START_TEST(several_jobs_count_a_death_and_no_failure)
-{
-    begin(2);
-    consumer = "worker";
-    struct worker worker = start("group=crew retries=0", job_options[_i]);
-    evbus_event *jobs[] = {must_take(worker.queue), must_take(worker.queue)};
-    note_crash(worker);
-    stop(worker);
-    evbus_event_unref(jobs[0]);
-    evbus_event_unref(jobs[1]);
-    expect_attempts("group=crew retries=0", 2, 2);
-
-    bus_publish(admin, "job", "3"); /* the suspects have ended with their bus */
-    worker = start("group=crew retries=0", "ack=explicit");
-    jobs[0] = must_take(worker.queue);
-    note_crash(worker);
-    evbus_queue_free(worker.queue);
-    expect_stat(worker.bus, "group_dead", 1, SOON);
-    worker.queue = NULL;
-    stop(worker);
-    evbus_event_unref(jobs[0]);
-    end();
-}
-END_TEST
-
-START_TEST(jobs_of_two_buses_are_several)
-{
-    begin(1);
-    consumer = "worker";
-    struct worker one = start("group=one retries=0", "ack=explicit");
-    struct worker two = start("group=two retries=0", "ack=explicit");
-    evbus_event *jobs[] = {must_take(one.queue), must_take(two.queue)};
-    note_crash(one);
-    note_crash(two);
-    evbus_close(one.bus, GIVE_UP_MS);
-    EXPECT_SOON(evbus_close(one.bus, 0) == 0);
-    stop(two);
-    stop(one);
-    evbus_event_unref(jobs[0]);
-    evbus_event_unref(jobs[1]);
-    expect_attempts("group=one retries=0", 1, 2);
-    expect_attempts("group=two retries=0", 1, 2);
-    end();
-}
-END_TEST
 
 enum innocence { NOT_NOTED, STARTS_LATER, RETURNED, FINISHED, NOT_TAKEN, INNOCENCES };
 
@@ -190,18 +85,6 @@ static void run_innocently(struct worker worker, enum innocence innocence)
     evbus_event_unref(event);
 }
 
-START_TEST(innocent_job_uses_no_attempt)
-{
-    enum innocence innocence = _i / JOB_KINDS;
-    begin(innocence == FINISHED ? 2 : 1);
-    run_innocently(start("group=crew retries=0", job_options[_i % JOB_KINDS]), innocence);
-    expect_attempts("group=crew retries=0", 1, 1);
-    end();
-}
-END_TEST
-
-/* ---- checkpoints ---- */
-
 /* The listing omits a single crash. */
 static long long listed_crashes(void)
 {
@@ -218,9 +101,9 @@ static long long listed_crashes(void)
 /* Each holder counts the crash of its predecessor. A binding may have failed the event already. */
 START_TEST(holder_counts_a_crash_and_frees_its_name)
 {
-    begin(1);
+    begin();
     for (int crashes = 0; crashes <= 3; crashes++) {
-        struct worker worker = start("", holder_options[_i]);
+        struct worker worker = start(holder_options[_i]);
         evbus_event *event = must_take(worker.queue);
         ck_assert_int_eq(listed_crashes(), crashes < 2 ? 0 : crashes);
         if (crashes == 1 && strstr(holder_options[_i], "retries"))
@@ -241,8 +124,8 @@ START_TEST(innocent_holder_counts_no_crash)
     int kind = _i % HOLDER_KINDS;
     if (kind < FIRST_EXPLICIT && (innocence == RETURNED || innocence == FINISHED))
         kind = FIRST_EXPLICIT; /* other queues take no results */
-    begin(1);
-    run_innocently(start("", holder_options[kind]), innocence);
+    begin();
+    run_innocently(start(holder_options[kind]), innocence);
     const char *key = strstr(holder_options[kind], "leader") ? "leader" : "durable";
     ck_assert_int_eq(server_command(server, "EXISTS evbus:%s:{0}:totals", key), 1);
     ck_assert_int_eq(server_command(server, "HEXISTS evbus:%s:{0}:totals owner", key), 0);
@@ -252,8 +135,8 @@ END_TEST
 
 START_TEST(leader_counts_the_crash_of_a_subscription_that_ended_first)
 {
-    begin(1);
-    struct worker worker = start("", "leader=totals ack=explicit");
+    begin();
+    struct worker worker = start("leader=totals ack=explicit");
     evbus_event *event = must_take(worker.queue);
     atomic_int count = 0;
     must_subscribe(worker.bus, "mail", "leader=totals", handle_count, &count);
@@ -277,12 +160,6 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("note_crash");
-    suite_add_loop(suite, "sole", sole_job_uses_an_attempt, 120, JOB_KINDS);
-    suite_add_loop(suite, "prefetched", prefetched_job_uses_no_attempt, 120, JOB_KINDS);
-    suite_add_loop(suite, "several", several_jobs_count_a_death_and_no_failure, 120, JOB_KINDS);
-    suite_add(suite, "two_buses", jobs_of_two_buses_are_several, 120);
-    suite_add_loop(suite, "innocent_job", innocent_job_uses_no_attempt, 120,
-                   INNOCENCES * JOB_KINDS);
     suite_add_loop(suite, "holder", holder_counts_a_crash_and_frees_its_name, 120, HOLDER_KINDS);
     suite_add_loop(suite, "innocent_holder", innocent_holder_counts_no_crash, 120,
                    INNOCENCES * HOLDER_KINDS);
