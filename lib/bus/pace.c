@@ -8,9 +8,8 @@
 
 /* A receiver drains if it frees DRAIN_EVENTS, or a hundredth of its content, within DRAIN_MS. */
 enum { DRAIN_EVENTS = 100, DRAIN_MS = 2000 };
-/* For one subscription. Each takes 8 bytes, and a default history holds half as many. */
-enum { DIVERTED_MOST = 1000000 };
-enum { NAMED_MOST = 3 }; /* subscriptions in a message */
+enum { DIVERTED_MOST = 1000000 }; /* for one subscription; each takes 16 bytes */
+enum { NAMED_MOST = 3 };          /* subscriptions in a message */
 
 struct look { /* one pass over the receivers of an event */
     struct evbus *bus;
@@ -95,6 +94,22 @@ static bool will_be_stored(const struct look *look)
            atomic_load(&demand->part->redis.stream.state) != EVB_STREAM_LACKING;
 }
 
+/* The data counts twice, for its encoding and for Redis's allocator. */
+static int64_t stored_bytes(const evbus_event *event)
+{
+    return (int64_t)event->size + event->data.length;
+}
+
+/* Whether the history can keep one more diverted event. Adopted limits do not count, because they
+ * yield when Redis is full. */
+static bool history_has_room(const struct look *look, const evbus_sub *sub)
+{
+    const int64_t *limit = look->demand->part->redis.stream.retention.own_share;
+    int64_t bytes = atomic_load(&sub->pace.diverted_bytes) + stored_bytes(look->demand->event);
+    return atomic_load(&sub->diverted) < evb_min(DIVERTED_MOST, limit[EVB_LIMIT_EVENTS] / 2) &&
+           bytes <= limit[EVB_LIMIT_BYTES];
+}
+
 /* Not in an outage, where the subscription would get no stored event until Redis is back. */
 static bool can_begin_diversion(const struct look *look, evbus_sub *sub)
 {
@@ -128,12 +143,13 @@ static bool awaits_backlog(struct look *look, evbus_sub *sub, int64_t level)
 static int look_at_backlog(struct look *look, evbus_sub *sub, size_t most)
 {
     int diverted = atomic_load(&sub->diverted);
-    bool may_divert = diverted < DIVERTED_MOST && will_be_stored(look);
-    bool diverts = may_divert && diverted > 0;
-    if (!diverts && !evb_backpressure_is_full(sub))
+    bool is_stored = will_be_stored(look);
+    bool follows = is_stored && diverted > 0; /* so it must not overtake through the backlog */
+    if (!follows && !evb_backpressure_is_full(sub))
         return 0;
 
-    int64_t level = evb_backpressure_fill(sub).events + (diverts ? diverted : 0);
+    bool may_divert = is_stored && history_has_room(look, sub), diverts = follows && may_divert;
+    int64_t level = evb_backpressure_fill(sub).events + (follows ? diverted : 0);
     if (!diverts || level >= atomic_load(&sub->diverted_level)) {
         if (awaits_backlog(look, sub, level))
             return 0;
@@ -146,7 +162,10 @@ static int look_at_backlog(struct look *look, evbus_sub *sub, size_t most)
 
     const struct evb_partition *part = look->demand->part;
     struct evb_skips **skips = &look->omitted.skips;
-    if (!*skips && !(*skips = evb_skips_new(most, part ? part->number : 0, part ? part->count : 0)))
+    if (!*skips)
+        *skips = evb_skips_new(most, part ? part->number : 0, part ? part->count : 0,
+                               stored_bytes(look->demand->event));
+    if (!*skips)
         return EVBUS_ENOMEM;
     evb_skips_add(*skips, sub, diverts);
     return 0;

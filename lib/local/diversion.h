@@ -20,6 +20,7 @@ struct evb_skips {
     atomic_int refs;
     /* fixed once the event is posted */
     int partition, partitions; /* the number of the event's; how many the bus has */
+    int64_t bytes;             /* an upper estimate of the event's size in the history */
     size_t count;
     uint64_t seq; /* loop only: the event's; 0: it has none yet */
     struct evb_skip skip[];
@@ -28,10 +29,10 @@ struct evb_skips {
 /* ---- any thread ---- */
 
 /* With room for `most` subscriptions. NULL: no memory, and the error is set. */
-struct evb_skips *evb_skips_new(size_t most, int partition, int partitions);
+struct evb_skips *evb_skips_new(size_t most, int partition, int partitions, int64_t bytes);
 struct evb_skips *evb_skips_ref(struct evb_skips *skips); /* both accept NULL */
 void evb_skips_unref(struct evb_skips *skips);
-/* A diverted event counts in sub->diverted from now on. */
+/* A diverted event counts in sub->diverted and sub->pace.diverted_bytes from now on. */
 void evb_skips_add(struct evb_skips *skips, evbus_sub *sub, bool is_diverted);
 const struct evb_skip *evb_skips_find(const struct evb_skips *skips, const evbus_sub *sub);
 bool evb_skips_divert(const struct evb_skips *skips); /* whether any is diverted; accepts NULL */

@@ -99,6 +99,7 @@ struct evb_pace {             /* whether a full backlog or outbox drains (bus/pa
     _Atomic int64_t since_ms; /* monotonic: the start of the measurement; 0: it was never full */
     _Atomic int64_t total;    /* the events that it had freed by then */
     atomic_bool is_stalled;   /* by the previous measurement */
+    _Atomic int64_t diverted_bytes; /* of a subscription: its diverted events (diversion.h) */
 };
 
 struct evb_slow_edge {

@@ -75,6 +75,8 @@ static const struct {
     {NULL, "size=10 deliver=workers claim=c", NULL, NULL},
     {NULL, "size=10 deliver=workers", "publish.coalesce", "yes"},
     {NULL, "size=10 deliver=workers", "outbox.file", NULL},
+    {"size=10", NULL, "history.max.bytes", "256KiB"},
+    {"size=10", NULL, "history.max.events", "300"},
 };
 
 static void open_stalled(int setup)
@@ -257,6 +259,22 @@ START_TEST(event_that_the_history_cannot_bring_is_reported)
 }
 END_TEST
 
+/* The second round shows that delivered events no longer count. */
+START_TEST(calls_fail_before_the_history_would_trim_diverted_events)
+{
+    open_stalled(6 + _i);
+    for (int round = 0; round < 2; round++) {
+        int before = published[0], rc = 1;
+        while (rc > 0 && published[0] - before < 2 * EACH)
+            rc = publish_on(bus, 0, EVBUS_NO_WAIT);
+        ck_assert_int_eq(rc, EVBUS_EPARTIAL);
+        ck_assert_int_gt(published[0] - before, 10 * SIZE);
+        must(evbus_flush(bus, SOON) == 0);
+        catch_up();
+    }
+}
+END_TEST
+
 static int count_members(evbus_sub *sub, evbus_event *event, void *user)
 {
     (void)sub, (void)user;
@@ -293,6 +311,7 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, closing_counts_what_no_consumer_takes, 120);
     suite_add(suite, NULL, calls_wait_again_once_the_subscription_drains, 120);
     suite_add_loop(suite, NULL, event_that_the_history_cannot_bring_is_reported, 120, 3);
+    suite_add_loop(suite, NULL, calls_fail_before_the_history_would_trim_diverted_events, 120, 2);
     suite_add(suite, NULL, batches_are_diverted, 120);
     return suite_run(suite, argc, argv);
 }
