@@ -6,6 +6,7 @@
 #include "base/drop.h"
 #include "base/err.h"
 #include "event/seen.h"
+#include "local/sub_standby.h"
 #include <evbus.h>
 
 void evb_time_delivery(struct evb_metrics *metrics, const evbus_event *event)
@@ -904,7 +905,8 @@ static EVB_NOINLINE bool deliver_on(evbus_sub *sub, evbus_event *event, unsigned
 
 static inline bool wants(const evbus_sub *sub, unsigned how)
 {
-    return atomic_load_explicit(&sub->scope, memory_order_relaxed) & (int)how &&
+    int common = atomic_load_explicit(&sub->scope, memory_order_relaxed) & ((int)how | EVB_STANDBY);
+    return (common > 0 || (common == (EVB_STANDBY | EVB_FROM_LOCAL) && !(how & EVB_SHARED))) &&
            (sub->echo || !(how & EVB_FROM_SELF));
 }
 

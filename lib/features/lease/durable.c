@@ -23,6 +23,7 @@
 #include "features/replay/replay_careful.h"
 #include "features/replay/replay_final.h"
 #include "local/retrier.h"
+#include "local/sub_standby.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -55,13 +56,14 @@ struct evb_durable {
     int64_t sent_ms; /* CLOCK_BOOTTIME: when it asked */
     enum evb_durable_state state;
     int refusal_level; /* at which the last refusal was logged */
+    bool inherits;     /* the next call may take another service's checkpoint */
 
     struct evb_decision decision; /* good: HELD */
     _Atomic int64_t until_ms;     /* any thread; CLOCK_BOOTTIME: the end of the lease; 0: none */
     _Atomic uint64_t term;        /* any thread; never 0 */
     atomic_bool torn; /* any thread: an event of this term was refused, so the term must end */
     atomic_bool call_failed; /* any thread: the last reply was an error */
-    atomic_bool has_twin;    /* any thread: it named another subscription of this bus */
+    atomic_bool is_misnamed; /* any thread: it named a subscription that is no copy of this one */
 };
 
 static struct evb_durable *durable_of(const evbus_sub *sub) /* NULL: no durable= */
@@ -221,8 +223,21 @@ static void refuse(struct evb_durable *durable, int level, const char *why, int6
         end_term(durable);
 }
 
+/* The holder gets every event that is sent to Redis, stored or not. */
+static void wait_for_name(struct evb_durable *durable, int level, const char *why, int64_t again_ms)
+{
+    atomic_fetch_or(&durable->sub->scope, EVB_STANDBY);
+    refuse(durable, level, why, again_ms);
+}
+
+static void end_standby(struct evb_durable *durable)
+{
+    atomic_fetch_and(&durable->sub->scope, ~EVB_STANDBY);
+}
+
 /* The replies of save_checkpoint.lua to the holder, and to any other caller. */
-enum { IS_HELD, PLACE, EPOCH, POLICY, SKIP, CRASHES };
+enum { TAKEN, HELD, OTHER_SERVICE };
+enum { OUTCOME, PLACE, EPOCH, POLICY, SKIP, CRASHES };
 enum { OWNER = 1, LEFT_MS, PATTERN };
 
 static void hold(struct evb_durable *durable, const struct evb_reply *reply)
@@ -230,6 +245,7 @@ static void hold(struct evb_durable *durable, const struct evb_reply *reply)
     struct evb_checkpoint saved = {.epoch = reply->item[EPOCH]->text};
     bool placed =
         evb_position_read(reply->item[PLACE]->text, reply->item[PLACE]->length, &saved.at);
+    end_standby(durable);
     end_expired_term(durable);
     bool paused = durable->progress->state == EVB_PROGRESS_PAUSED;
     if (reply->item[POLICY]->length > 0)
@@ -279,7 +295,7 @@ static void refuse_twin(struct evb_durable *durable, const struct evb_durable *t
              "the name is in use by this bus's subscription to %.48s, so this one gets no events; "
              "give each its own name, or subscribe once with a pattern",
              twin->sub->entry->pattern);
-    refuse(durable, EVBUS_LOG_WARNING, why, STANDBY_MS);
+    wait_for_name(durable, EVBUS_LOG_WARNING, why, STANDBY_MS);
 }
 
 /* A deploy may change a service's pattern, but rarely to one without a common type. */
@@ -306,20 +322,36 @@ static void stand_by(struct evb_durable *durable, const struct evb_reply *reply)
                  "stay subscribed to take over when it ends",
                  reply->item[OWNER]->text, reply->item[LEFT_MS]->text);
     int64_t left_ms = strtoll(reply->item[LEFT_MS]->text, NULL, 10);
-    refuse(durable, is_mistake ? EVBUS_LOG_WARNING : EVB_LOG_ROUTINE, why,
-           left_ms < STANDBY_MS ? left_ms + AGAIN_MS : STANDBY_MS);
+    wait_for_name(durable, is_mistake ? EVBUS_LOG_WARNING : EVB_LOG_ROUTINE, why,
+                  left_ms < STANDBY_MS ? left_ms + AGAIN_MS : STANDBY_MS);
 }
+
+/* It would move the checkpoint past the other service's events. */
+static void refuse_copied_name(struct evb_durable *durable, const struct evb_reply *reply)
+{
+    char why[EVB_FAULT_TEXT];
+    snprintf(why, sizeof why,
+             "the name belongs to %.48s's subscription to %.48s, so this one gets no events; give "
+             "each service its own name, or run \"evbus durables delete\" if that one is gone",
+             reply->item[OWNER]->text, reply->item[PATTERN]->text);
+    wait_for_name(durable, EVBUS_LOG_WARNING, why, STANDBY_MS);
+}
+
+static void ask(struct evb_durable *durable, bool leave);
 
 /* See save_checkpoint.lua for the reply. */
 static void on_answer(const struct evb_reply *reply, void *user)
 {
     struct evb_durable *durable = user;
     bool error = reply && reply->kind == EVB_REPLY_ERROR;
-    bool is_held = evb_reply_fits(reply, "[:$$$$|:]") && reply->item[IS_HELD]->integer == 1;
-    bool is_taken = evb_reply_fits(reply, "[:$$$]") && reply->item[IS_HELD]->integer == 0;
+    bool is_held = evb_reply_fits(reply, "[:$$$$|:]") && reply->item[OUTCOME]->integer == HELD;
+    bool is_taken = evb_reply_fits(reply, "[:$$$]") && reply->item[OUTCOME]->integer == TAKEN;
+    bool has_changed =
+        evb_reply_fits(reply, "[:$$$]") && reply->item[OUTCOME]->integer == OTHER_SERVICE;
+    bool is_copied = has_changed && is_other_service(durable, reply->item[PATTERN]);
     const struct evb_durable *twin = is_taken ? find_twin(durable, reply->item[OWNER]->text) : NULL;
     durable->asked--;
-    atomic_store(&durable->has_twin, twin != NULL);
+    atomic_store(&durable->is_misnamed, twin || is_copied);
     atomic_store(&durable->call_failed, error);
     if (durable->leaving) {
         if (durable->asked == 0)
@@ -333,6 +365,11 @@ static void on_answer(const struct evb_reply *reply, void *user)
         refuse(durable, EVBUS_LOG_WARNING, refusal, lease_ms(durable));
     } else if (is_held) {
         hold(durable, reply);
+    } else if (is_copied) {
+        refuse_copied_name(durable, reply);
+    } else if (has_changed) {
+        durable->inherits = true;
+        ask(durable, false);
     } else if (twin) {
         refuse_twin(durable, twin);
     } else {
@@ -358,6 +395,8 @@ static void ask(struct evb_durable *durable, bool leave)
               EVB_NUMBER(lease_ms(durable)),
               EVB_NUMBER(evb_lease_key_ms(evb_redis_stream(redis)->idle_ms)),
               durable->sub->entry->pattern);
+    EVB_WORDS(&args.values, bus_of(durable)->source, durable->inherits ? "inherit" : "");
+    durable->inherits = false;
     if (durable->state == EVB_DURABLE_OPEN)
         enter(durable, EVB_DURABLE_ASKED, NULL);
     if (durable->asked == 0)
@@ -411,6 +450,7 @@ static void look_at(struct evb_durable *durable, bool due)
     if (evb_sub_is_settled(durable->sub)) {
         leave(durable);
     } else if (evb_redis_lacks_history(&durable->part->redis, reason)) {
+        end_standby(durable);
         snprintf(why, sizeof why, "Redis keeps no history: %s", reason);
         enter_refused(durable, EVBUS_LOG_WARNING,
                       why); /* it gets live events, without a checkpoint */
@@ -574,7 +614,7 @@ static int wait_ready(evbus_sub *sub, int timeout_ms)
 static int fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
 {
     struct evb_durable *durable = durable_of(sub);
-    if (!durable || (!atomic_load(&durable->call_failed) && !atomic_load(&durable->has_twin)))
+    if (!durable || (!atomic_load(&durable->call_failed) && !atomic_load(&durable->is_misnamed)))
         return 0;
     return evb_decision_fault(sub, &durable->decision, "durable", why);
 }

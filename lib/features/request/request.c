@@ -16,6 +16,7 @@
 #include "bus/receive.h"
 #include "config/option.h"
 #include "event/codec.h"
+#include "local/sub_standby.h"
 #include "redis/shard/access.h"
 #include <errno.h>
 #include <stdio.h>
@@ -384,7 +385,7 @@ static void start(struct evb_op *op)
 static int is_taken_here(struct evbus *bus, struct evb_thread *thread, const evbus_event *event,
                          bool *taken)
 {
-    unsigned how = EVB_FROM_SELF | (bus->redis_only ? EVB_FROM_REDIS : EVB_FROM_LOCAL);
+    unsigned how = EVB_FROM_SELF | EVB_SHARED | (bus->redis_only ? EVB_FROM_REDIS : EVB_FROM_LOCAL);
     evb_hazard_hold(thread, &bus->state); /* the registry is not given up meanwhile */
     const struct evb_snapshot *snapshot = evb_registry_snapshot_of(&bus->registry, thread, event);
     *taken = false;

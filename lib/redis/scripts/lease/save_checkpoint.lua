@@ -2,10 +2,12 @@
 --
 -- KEYS   the subscription's hash, the hash of witness.lua
 -- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay", "leave" or "abandon", lease (ms), how long the key is
---        listed (ms), the pattern
+--        listed (ms), the pattern, the caller's bus.name, "inherit" or ""
 -- reply  {1, checkpoint or the result of witness.lua, epoch or "", for a new owner the result of eviction.lua or "",
 --        the id of an event to skip (skip_event.lua) or "", for a new owner after a crash the count of crashes.lua};
---        or {0, owner, ms left, the recorded pattern or ""} if another owner has the lease
+--        or {0, owner, ms left, the recorded pattern or ""} if another owner has the lease;
+--        or {2, the recorded bus.name, "", the recorded pattern} if both differ from the caller's. If the patterns are
+--        related, the caller repeats the call with "inherit".
 --
 -- "abandon" leaves an expired lease behind, so that the next owner counts a crash.
 -- The field `length` includes the `until` that it belongs to, because older processes renew without updating it.
@@ -16,7 +18,7 @@
 --@include includes/permitted.lua
 --@include includes/eviction.lua
 local key, witnesses, owner, place, epoch = KEYS[1], KEYS[2], ARGV[1], ARGV[2], ARGV[3]
-local pattern = ARGV[7] or ''
+local pattern, service, inherits = ARGV[7] or '', ARGV[8] or '', ARGV[9] == 'inherit'
 --@include lease/includes/witness.lua
 local function lease(holder, length)
   local ends = whole(now + length)
@@ -24,7 +26,10 @@ local function lease(holder, length)
 end
 
 allow_oom(key)
-local known = redis.call('HMGET', key, 'owner', 'until', 'length', 'place', 'epoch', 'skip', 'pattern')
+local known = redis.call('HMGET', key, 'owner', 'until', 'length', 'place', 'epoch', 'skip', 'pattern', 'service')
+if known[8] and known[8] ~= service and known[7] ~= pattern and not inherits then
+  return {2, known[8], '', known[7] or ''}
+end
 local left = tonumber(known[2] or '0') - now
 if known[1] and known[1] ~= owner and left > 0 then
   local length, ends = string.match(known[3] or '', '^(%d+) (%d+)$')
@@ -36,11 +41,11 @@ if known[1] and known[1] ~= owner and left > 0 then
 end
 
 if place ~= '' then
-  redis.call('HSET', key, 'place', place, 'epoch', epoch, 'pattern', pattern)
+  redis.call('HSET', key, 'place', place, 'epoch', epoch, 'pattern', pattern, 'service', service)
 else
   place, epoch = known[4] or '', known[5] or ''
   -- The holder may crash before it saves a checkpoint, and the preview of a move needs its pattern.
-  if known[4] and ARGV[4] ~= 'leave' then redis.call('HSET', key, 'pattern', pattern) end
+  if known[4] and ARGV[4] ~= 'leave' then redis.call('HSET', key, 'pattern', pattern, 'service', service) end
 end
 if ARGV[4] == 'leave' then
   redis.call('HDEL', key, 'owner', 'until', 'length')
