@@ -38,6 +38,7 @@ lint) lint ;;
 *)
     check 'prettier, eslint and tsc' lint
     check 'tsc on the dashboard of evbus-gateway' "$here/node_modules/.bin/tsc" -p examples/tools/gateway/dashboard
+    check 'the numbers of follow.js' node tests/bindings/follow_numbers.mjs
     check 'its own tests' npm --prefix "$here/evbus" test
     check 'the recipe for OpenTelemetry' node "$here/evbus/test/opentelemetry.js"
     check 'the package carries the reference' packs_reference

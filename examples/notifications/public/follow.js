@@ -40,6 +40,17 @@ export function fetchToken(signal) {
 }
 
 /**
+ * JSON.parse(), except that an integer that would print with other digits, such as a 64-bit id, becomes a string.
+ * @param {string} json
+ */
+function parseExactly(json) {
+    const stringsAndNumbers = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+    /** @param {string} token */
+    const quoteIfRounded = (token) => /^-?\d{16,}$/.test(token) && String(Number(token)) !== token ? `"${token}"` : token;
+    return JSON.parse(/\d{16}/.test(json) ? json.replace(stringsAndNumbers, quoteIfRounded) : json);
+}
+
+/**
  * The delays differ, so that pages that were disconnected together do not return together.
  * @param {number} failures in a row, before this one
  */
@@ -152,7 +163,7 @@ export function follow(type, show, reload, options = {}) {
         on('refused', savePosition); // the stream continues once Redis allows it
         on('position', savePosition);
         on('message', savePosition);
-        on('message', ({ data }) => show(JSON.parse(data)));
+        on('message', ({ data }) => show(parseExactly(data)));
         on('gap', reload);
         on('lost', reload); // the page has read too slowly, on a bus without history
         on('error', retry); // EventSource itself would reconnect with the old token
@@ -186,7 +197,7 @@ export function followSocket(patterns, onMessage, options = {}) {
                 send({ type: 'subscribe', pattern, lastEventId: ids.get(pattern) ?? '' });
         }, { signal });
         socket.addEventListener('message', ({ data }) => {
-            const message = JSON.parse(data);
+            const message = parseExactly(data);
             alive(ping);
             if (message.lastEventId)
                 ids.set(message.pattern, message.lastEventId);
