@@ -3,68 +3,98 @@ package evbus_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
+	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"evbus"
 )
 
-// logOf returns what f has logged.
-func logOf(f func()) string {
-	var lines bytes.Buffer
-	previous := evbus.Log.Writer()
-	evbus.Log.SetOutput(&lines)
-	f()
-	evbus.Log.SetOutput(previous)
-	return lines.String()
-}
-
 func TestArguments(t *testing.T) {
 	const month = 30 * 24 * time.Hour
 	bus := open(t, map[string]string{"redis.url": "memory://", "log.level": "error"})
-	publish := func(event evbus.Event) {
+	publish := func(event evbus.Event) error {
 		event.Type = "a"
-		must(t, bus.PublishEvent(&event, 0))
+		return bus.PublishEvent(&event, 0)
+	}
+	subscribe := func(option evbus.Option) error {
+		_, err := bus.Listen(background, "b", option)
+		return err
 	}
 	type optional struct {
 		Name string `json:",omitempty"`
 	}
+	type guarded struct {
+		sync.Mutex
+		Err    error
+		Hidden error `json:"-"`
+		At     time.Time
+		Empty  struct{}
+	}
 
-	evbus.ForgetWarnings()
-	equal(t, logOf(func() {
-		for _, data := range []any{struct{}{}, map[string]int{}, &optional{}, struct{ optional }{}, time.Now()} {
-			must(t, bus.Publish("a", data))
-		}
-		publish(evbus.Event{Delay: month})
-		listen(t, bus, "b", evbus.Claim("claim"), evbus.Workers(2))
-		must(t, bus.Handle(background, "question", func(_ context.Context, request *evbus.Event) error {
-			return request.Reply(nil)
-		}, evbus.Group("crew"), evbus.Timeout(math.MaxInt64)))
+	locked := &guarded{Hidden: errors.New("canary"), At: time.Now()}
+	locked.Lock()
+	for _, data := range []any{struct{}{}, map[string]int{}, &optional{}, struct{ optional }{}, time.Now(), locked} {
+		must(t, bus.Publish("a", data))
+	}
+	must(t, publish(evbus.Event{Delay: month}))
+	listen(t, bus, "b", evbus.Claim("claim"), evbus.Workers(2))
+	must(t, bus.Handle(background, "question", func(_ context.Context, request *evbus.Event) error {
+		return request.Reply(nil)
+	}, evbus.Group("crew"), evbus.Timeout(math.MaxInt64)))
 
-		ctx, cancel := context.WithTimeout(background, month)
-		defer cancel()
-		_, err := bus.Request(ctx, "unheard", nil)
-		is(t, err, evbus.ErrNoResponder)
-	}), "")
+	ctx, cancel := context.WithTimeout(background, month)
+	defer cancel()
+	_, err := bus.Request(ctx, "unheard", nil)
+	is(t, err, evbus.ErrNoResponder)
 
-	for warning, call := range map[string]func(){
-		"data of type *errors.errorString": func() { must(t, bus.Publish("a", errors.New("canary"))) },
-		"attribute of type *bytes.Buffer": func() {
-			must(t, new(evbus.Event).SetAttr("a", bytes.NewBufferString("canary")))
-		},
-		"Event.Delay":     func() { publish(evbus.Event{Delay: month, Due: time.Now()}) },
-		"Event.Deadline":  func() { publish(evbus.Event{Deadline: time.Now()}) },
-		"Event.CauseID":   func() { publish(evbus.Event{CauseID: "canary"}) },
-		"Workers":         func() { listen(t, bus, "b", evbus.Workers(2)) },
-		"option ack":      func() { listen(t, bus, "b", evbus.Set("ack", "canary")) },
-		"Nack: the delay": func() { _ = new(evbus.Event).Nack(month) },
+	nested := map[string]any{"results": []*guarded{{Err: fmt.Errorf("canary: %w", err)}}}
+	for message, err := range map[string]error{
+		"data: a value of type errors.errorString": bus.Publish("a", errors.New("canary")),
+		"data: a value of type fmt.wrapError":      bus.Publish("a", nested),
+		"attribute: a value of type bytes.Buffer":  new(evbus.Event).SetAttr("a", bytes.NewBufferString("canary")),
+		"Event.Delay":         publish(evbus.Event{Delay: month, Due: time.Now()}),
+		"Event.Deadline":      publish(evbus.Event{Deadline: time.Now()}),
+		"Event.CauseID":       publish(evbus.Event{CauseID: "canary"}),
+		"wrong unit":          publish(evbus.Event{Due: time.UnixMilli(time.Now().Unix())}),
+		"Workers":             subscribe(evbus.Workers(2)),
+		"option ack":          subscribe(evbus.Set("ack", "canary")),
+		"Nack: the delay":     new(evbus.Event).Nack(month),
+		"Fail: the delay":     new(evbus.Event).Fail(month, "canary"),
+		"Postpone: the delay": new(evbus.Event).Postpone(month),
 	} {
-		lines := logOf(func() { call(); call() })
-		if strings.Count(lines, warning) != 1 || strings.Contains(lines, "canary") {
-			t.Errorf("%s: the log has %q", warning, lines)
+		is(t, err, evbus.ErrInvalid)
+		if !strings.Contains(err.Error(), message) || strings.Contains(err.Error(), "canary") {
+			t.Errorf("%s: the error is %q", message, err)
 		}
 	}
+}
+
+func TestDecodeRoundsNoInteger(t *testing.T) {
+	event := evbus.Event{Data: []byte(`{"ids":[9007199254740993,9007199254740991],"ratio":0.12345678901234568}`)}
+	var data map[string]any
+	must(t, event.Decode(&data))
+	want := map[string]any{"ids": []any{json.Number("9007199254740993"), float64(1<<53 - 1)}, "ratio": 0.12345678901234568}
+	if !reflect.DeepEqual(data, want) {
+		t.Errorf("the data is %#v", data)
+	}
+}
+
+func TestCloseWithinAPassedDeadlineDoesNotWait(t *testing.T) {
+	bus := open(t, map[string]string{"bus.mode": "local-only", "log.level": "none"})
+	started := make(chan struct{})
+	must(t, bus.Handle(background, "a", func(ctx context.Context, _ *evbus.Event) error {
+		close(started)
+		<-ctx.Done()
+		return nil
+	}))
+	must(t, bus.Publish("a", nil))
+	<-started
+	is(t, bus.CloseWithin(-time.Millisecond), evbus.ErrTimeout)
 }

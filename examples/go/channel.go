@@ -31,10 +31,12 @@ func (b *Bus) Subscribe(ctx context.Context, pattern string, opts ...Option) (<-
 // Listen is Subscribe, but returns the subscription. Its method Events returns the channel.
 func (b *Bus) Listen(ctx context.Context, pattern string, opts ...Option) (*Subscription, error) {
 	o, err := newOptions(opts)
+	if err == nil {
+		err = o.forChannel(b.queueSize)
+	}
 	if err != nil {
 		return nil, err
 	}
-	o.forChannel(b.queueSize)
 	s := b.newSubscription(ctx, o)
 	s.events, s.readerTimeout = make(chan *Event), takeTimeout(o)
 	run := s.forward

@@ -38,8 +38,12 @@ func (b *Bus) Close() error {
 	})
 }
 
-// CloseWithin is Close with one timeout for everything, or none if it is negative: see "man 3 evbus_close".
+// CloseWithin is Close with one timeout for everything, or none if it is -1: see "man 3 evbus_close". Any other
+// negative timeout has passed.
 func (b *Bus) CloseWithin(timeout time.Duration) error {
+	if timeout < -1 {
+		timeout = 0
+	}
 	return b.close(func() error { return b.closeRaw(timeout) })
 }
 

@@ -152,7 +152,9 @@ func (e *Event) Ack() error {
 // group.retry.delay) if that is negative. A Claim, Durable or Leader subscription tries again.
 // An event of a Group that is forgotten without Ack and Nack has failed, too, when the garbage collector finds it.
 func (e *Event) Nack(delay time.Duration) error {
-	warnOfLongDelay("Nack", delay)
+	if err := checkDelay("Nack", delay); err != nil {
+		return err
+	}
 	return e.complete(func(h *handle) C.int {
 		h.isFailed = true
 		return C.evbus_event_nack(h.raw, shortMillis(delay))
@@ -161,7 +163,9 @@ func (e *Event) Nack(delay time.Duration) error {
 
 // Fail is Nack with a reason for the dead letter.
 func (e *Event) Fail(delay time.Duration, reason string) error {
-	warnOfLongDelay("Fail", delay)
+	if err := checkDelay("Fail", delay); err != nil {
+		return err
+	}
 	return e.complete(func(h *handle) C.int {
 		h.isFailed = true
 		return C.evbus_event_fail(h.raw, shortMillis(delay), text(printable(reason)))
@@ -182,9 +186,11 @@ func (e *Event) Return() error {
 }
 
 // Postpone redelivers a Group's job after the delay. It has not failed, and costs no attempt. For other events, and
-// for a negative delay, the error is ErrInvalid and the event is not completed.
+// for a delay that is negative or above 24.8 days, the error is ErrInvalid and the event is not completed.
 func (e *Event) Postpone(delay time.Duration) error {
-	warnOfLongDelay("Postpone", delay)
+	if err := checkDelay("Postpone", delay); err != nil {
+		return err
+	}
 	return e.complete(func(h *handle) C.int { return C.evbus_event_postpone(h.raw, shortMillis(delay)) })
 }
 

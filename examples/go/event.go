@@ -70,8 +70,9 @@ func NewEvent(eventType string, data any) (*Event, error) {
 	return event, nil
 }
 
-// Decode decodes the JSON data of the event into v, like json.Unmarshal.
-func (e *Event) Decode(v any) error { return json.Unmarshal(e.Data, v) }
+// Decode decodes the JSON data of the event into v, like json.Unmarshal. If v is an any, a map[string]any or a
+// []any, an integer that a float64 would round, such as a 64-bit id, becomes a json.Number.
+func (e *Event) Decode(v any) error { return unmarshal(e.Data, v) }
 
 // SetAttr sets an attribute to a string, or to any other value that can be encoded as JSON.
 func (e *Event) SetAttr(name string, value any) error {
@@ -149,7 +150,9 @@ func (e *Event) toC() (*C.evbus_event, error) {
 	if err := check(e.Type, e.ID, e.Source, e.Version, e.Correlation); err != nil {
 		return nil, err
 	}
-	e.warnOfIgnoredFields()
+	if err := e.checkFields(); err != nil {
+		return nil, err
+	}
 	var raw *C.evbus_event
 	err := made(func() bool { raw = C.evbus_event_new(text(e.Type)); return raw != nil })
 	if err == nil {

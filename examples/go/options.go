@@ -66,7 +66,8 @@ func newOptions(opts []Option) (options, error) {
 		}
 	}
 	if o.has("ack") && o["ack"] != "explicit" {
-		warnOnce("the option ack is ignored; remove it: a handler's result or Event.Ack completes an event")
+		return nil, &Error{ErrInvalid, "the option ack has no effect; remove it: " +
+			"a handler's result or Event.Ack completes an event"}
 	}
 	o["ack"] = "explicit"
 	if o.number("concurrency") < 1 {
@@ -126,10 +127,10 @@ func (o options) forHandler() {
 }
 
 // forChannel adds the defaults of a subscription with a channel.
-func (o options) forChannel(queueSize string) {
+func (o options) forChannel(queueSize string) error {
 	if !o.isSequential() && (!o.needAck() || o.has("group")) {
-		warnOnce("Workers is ignored for a plain channel and for that of a Group; " +
-			"use Handle, or receive in several goroutines")
+		return &Error{ErrInvalid, "Workers has no effect on a plain channel or on that of a Group; " +
+			"use Handle, or receive in several goroutines"}
 	}
 
 	switch {
@@ -147,6 +148,7 @@ func (o options) forChannel(queueSize string) {
 	if !o.isSequential() {
 		o.setDefault("key", "none")
 	}
+	return nil
 }
 
 func (o options) String() string {

@@ -109,7 +109,11 @@ func TestChannelReturnsWhatWasNotReceived(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bus := redis.open(name)
 			ctx, cancel := context.WithCancel(background)
-			sub, err := bus.Listen(ctx, name, option, evbus.Workers(2))
+			options := []evbus.Option{option}
+			if name != "group" {
+				options = append(options, evbus.Workers(2))
+			}
+			sub, err := bus.Listen(ctx, name, options...)
 			must(t, err)
 			wait(t, bus)
 			publishNumbers(t, bus, name, 2)

@@ -38,7 +38,10 @@ go)
     tests='*_test.go' failure='^--- FAIL: ([^ ]+).*' end='^(PASS|FAIL)$'
     GOCACHE=$(go env GOCACHE) # the README's program runs in another home
     export GOCACHE GOFLAGS='' GOPROXY=off
-    run() { go test -c -o test . && ./test; }
+    run() {
+        [ "$kind" = binding ] || sed -i '/loggedWarnings.Range/,/})/d' export_test.go
+        go test -c -o test . && ./test
+    }
     run_one() { ./test -test.run "^$1\$"; }
     ;;
 lua)
