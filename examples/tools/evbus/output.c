@@ -1,13 +1,19 @@
 /* output.c - write errors on standard output. Main thread. */
 #include "output.h"
 #include "cli.h"
+#include "portable.h"
 #include "signals.h"
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
+enum { RECHECK_MS = 50 };
 
 static int first_error; /* an errno value; 0: none */
 static bool allows_closed_pipe;
@@ -48,6 +54,31 @@ bool output_flush(void)
     else if (ferror(stdout)) /* an earlier write failed, and stdio does not keep its errno */
         output_fail(signals_poll(-1, true, 0) ? EPIPE : EIO);
     return !first_error;
+}
+
+/* Linux answers FIONREAD at both ends of a pipe, and macOS reports the number as its size. */
+static bool has_unread_bytes(void)
+{
+    struct stat file;
+    int count;
+    return fstat(STDOUT_FILENO, &file) == 0 && S_ISFIFO(file.st_mode) &&
+           (file.st_size > 0 || (ioctl(STDOUT_FILENO, FIONREAD, &count) == 0 && count > 0));
+}
+
+/* poll(2) has no event for an empty pipe, unless the pipe is so small that a line fills it. */
+bool output_await_reader(int64_t until_ms)
+{
+    bool is_closed = false;
+    for (int round = 0; has_unread_bytes(); round++) {
+        if (is_closed || signals_end() || (until_ms >= 0 && cli_now_ms() >= until_ms))
+            return false;
+
+        bool wakes = round == 0 && portable_shrink_pipe(STDOUT_FILENO);
+        struct pollfd out = {.fd = STDOUT_FILENO, .events = wakes ? POLLOUT : 0};
+        poll(&out, 1, wakes || round >= RECHECK_MS ? RECHECK_MS : round);
+        is_closed = out.revents & (POLLERR | POLLHUP);
+    }
+    return true;
 }
 
 void output_write(const char *bytes, size_t length)

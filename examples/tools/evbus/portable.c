@@ -33,6 +33,16 @@ int portable_pipe(int fds[2], int flags)
     return 0;
 }
 
+bool portable_shrink_pipe(int fd)
+{
+#ifdef F_SETPIPE_SZ
+    return fcntl(fd, F_SETPIPE_SZ, 1) > 0; /* rounded up to a page */
+#else
+    (void)fd;
+    return false;
+#endif
+}
+
 void portable_adopt_orphans(void)
 {
 #ifdef __linux__

@@ -2,6 +2,7 @@
 #ifndef PORTABLE_H
 #define PORTABLE_H
 #include <pthread.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <sys/types.h>
@@ -12,6 +13,10 @@ extern char **environ; /* no POSIX header declares it */
  * on exec, provided that no other thread starts a program during the call. */
 int portable_socket(int family, int flags);
 int portable_pipe(int fds[2], int flags);
+
+/* Gives the pipe room for only one write, so that it is writable only when it is empty. False: the
+ * system cannot do that, or the pipe has too much data. */
+bool portable_shrink_pipe(int fd);
 
 /* An empty file without a name, closed on exec; in memory, except on macOS. -1 with errno. */
 int portable_nameless_file(void);

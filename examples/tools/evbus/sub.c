@@ -246,6 +246,20 @@ static void look(struct sub *sub)
     }
 }
 
+static void on_timeout(struct sub *sub)
+{
+    char why[512];
+    if (sub->listening || evbus_wait_connected(sub->bus, 0) == 0) {
+        cli_note(sub->cli, "%" PRId64 " event%s within %g s", sub->seen, sub->seen == 1 ? "" : "s",
+                 (double)sub->wait_ms / 1000);
+    } else {
+        cli_why_away(sub->bus, why, sizeof why);
+        cli_note(sub->cli, "%" PRId64 " event%s within %g s; Redis is unreachable: %s", sub->seen,
+                 sub->seen == 1 ? "" : "s", (double)sub->wait_ms / 1000, why);
+    }
+    stop(sub, CLI_TIMEOUT);
+}
+
 /* ---- events ---- */
 
 static void unsubscribe(struct sub *sub)
@@ -254,6 +268,17 @@ static void unsubscribe(struct sub *sub)
         evbus_unsubscribe(sub->handles[i]);
     free(sub->handles);
     sub->handles = NULL;
+}
+
+/* A line in a pipe is lost if the reader exits, so a consumer must not acknowledge it yet. */
+static enum exec_result hand_to_reader(struct sub *sub)
+{
+    int64_t until_ms = sub->wait_ms < 0 ? -1 : sub->start_ms + sub->wait_ms;
+    if (output_await_reader(until_ms))
+        return EXEC_DONE;
+    if (until_ms >= 0 && cli_now_ms() >= until_ms)
+        on_timeout(sub);
+    return EXEC_INTERRUPTED;
 }
 
 static enum exec_result print(const struct sub *sub, evbus_event *event)
@@ -302,6 +327,8 @@ static void handle(struct sub *sub, evbus_event *event)
         result = reply_event(sub->cli, sub->bus, &sub->reply, event) == 0 ? EXEC_DONE : EXEC_FAILED;
     else
         result = sub->command.text ? execute(sub, event, reason) : print(sub, event);
+    if (result == EXEC_DONE && consumes && !sub->command.text)
+        result = hand_to_reader(sub);
     if ((result == EXEC_FAILED || result == EXEC_NOT_STARTED) && sub->status == CLI_OK)
         sub->status = CLI_ERROR;
     sub->cut += result == EXEC_INTERRUPTED;
@@ -377,20 +404,6 @@ static void tell_left(struct sub *sub)
         cli_error("%s: %" PRId64, sub->answers ? "requests refused" : "events not handled", left);
     if (left > 0 && !sub->answers && sub->status == CLI_OK)
         sub->status = CLI_ERROR;
-}
-
-static void on_timeout(struct sub *sub)
-{
-    char why[512];
-    if (sub->listening || evbus_wait_connected(sub->bus, 0) == 0) {
-        cli_note(sub->cli, "%" PRId64 " event%s within %g s", sub->seen, sub->seen == 1 ? "" : "s",
-                 (double)sub->wait_ms / 1000);
-    } else {
-        cli_why_away(sub->bus, why, sizeof why);
-        cli_note(sub->cli, "%" PRId64 " event%s within %g s; Redis is unreachable: %s", sub->seen,
-                 sub->seen == 1 ? "" : "s", (double)sub->wait_ms / 1000, why);
-    }
-    stop(sub, CLI_TIMEOUT);
 }
 
 static bool is_caught_up(const struct sub *sub)
@@ -605,8 +618,9 @@ const struct cli_command cli_sub = {
              "--format expands %t (type), %d (data), %i (ID), %s (source), %c (correlation\n"
              "ID), %T (time), %n (node), %o (origin), %%, \\n and \\t.\n"
              "WHEN is an age (10m, 2d), an RFC 3339 time, a history position, or all.\n"
-             "With --group, a job is acknowledged when it has been printed or CMD has exited\n"
-             "with status 0. If CMD fails, the job is retried and finally becomes a dead letter.\n"
+             "With --group, a job is acknowledged when it has been printed (to a pipe: read),\n"
+             "or CMD has exited with status 0. If CMD fails, the job is retried and finally\n"
+             "becomes a dead letter.\n"
              "\n"
              "Examples:\n"
              "  evbus sub 'task.*'\n"

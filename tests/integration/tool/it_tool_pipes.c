@@ -159,6 +159,36 @@ START_TEST(ignored_input_is_reported_and_left)
 }
 END_TEST
 
+static const char *const consumers[] = {"--group g", "--durable d"};
+
+static void store_five_jobs(const char *consumer)
+{
+    setenv("AS", consumer, 1);
+    struct program *first = start_listener("exec $E sub -v -C 1 $AS job");
+    expect("seq 0 5 | $PUB -l job", 0, "", NULL);
+    expect_end(first, 0, "", "");
+}
+
+/* The reader exits only when the third line is in the pipe. */
+START_TEST(line_that_the_reader_has_not_taken_is_delivered_again)
+{
+    store_five_jobs(consumers[_i]);
+    expect("$E sub $AS --format %d job | { read -r a; read -r b; echo \"<$a $b>\";"
+           "bash -c 'until read -t 0; do sleep 0.01; done'; }",
+           0, "<1 2>", "");
+    expect("$E sub $AS -C 3 --format %d job | sort | tr -d '\\n'", 0, "345", "");
+}
+END_TEST
+
+START_TEST(timeout_ends_the_wait_for_the_reader)
+{
+    store_five_jobs(consumers[_i]);
+    setenv("FIFO", server->folder, 1);
+    expect("mkfifo $FIFO/out; $E sub $AS -W 1 job 1<>$FIFO/out", 27, "", "within 1 s");
+    expect("$E sub $AS -C 5 --format %d job | sort | tr -d '\\n'", 0, "12345", "");
+}
+END_TEST
+
 #define WAITING "history -W 60 --waiting --json"
 
 static const char *const formats[] = {"", "-X wire.format=cloudevents",
@@ -221,6 +251,8 @@ int main(int argc, char **argv)
     tcase_add_test(tests, job_that_times_out_is_retried_and_dead_lettered);
     tcase_add_test(tests, reading_stops_at_the_size_limit);
     tcase_add_test(tests, ignored_input_is_reported_and_left);
+    tcase_add_loop_test(tests, line_that_the_reader_has_not_taken_is_delivered_again, 0, 2);
+    tcase_add_loop_test(tests, timeout_ends_the_wait_for_the_reader, 0, 2);
     tcase_add_loop_test(tests, scheduled_events_are_copied_with_their_due_times, 0,
                         sizeof formats / sizeof formats[0]);
     tcase_add_loop_test(tests, only_the_top_level_mark_schedules_an_envelope, 0,
