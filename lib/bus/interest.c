@@ -43,6 +43,7 @@ void evb_interest_leave(struct evb_via *via, struct evb_partition *part)
 {
     part->bus->absences += !via->left;
     via->left |= evb_partition_bit(part);
+    via->answered &= ~evb_partition_bit(part);
     want_in(part, via, false);
 }
 
@@ -257,6 +258,7 @@ struct evb_via *evb_interest_decided(struct evb_partition *part, const struct ev
     EVB_LIST_EACH(&via->entries, node)
         EVB_FEATURES(decided, feature)
             feature->decided(evb_container(node, struct evb_entry, via_node));
+    via->answered |= (via->live | via->refused) & evb_partition_bit(part);
     return via->wire == EVB_WIRE_PENDING ? NULL : via;
 }
 

@@ -10,6 +10,7 @@ struct evb_via { /* one channel or pattern on the wire */
     bool pattern;
     struct evb_partition *part; /* that of its types; NULL: it has topics in all */
     uint64_t live, refused;     /* bits: in which partitions it is so */
+    uint64_t answered;          /* bits: confirmed or refused, since it was made or left */
     uint64_t starved;           /* bits: refused at maxmemory, and still pending */
     uint64_t left;              /* bits: live, but unsubscribed for now; see absence.h */
     int64_t left_ms;            /* server time: since when any bit is set */
@@ -34,6 +35,14 @@ void evb_interest_warn(struct evbus *bus, struct evb_via *via, const char *name,
 bool evb_interest_is_live(const struct evb_via *via, const struct evb_partition *part);
 /* Does that partition refuse it at maxmemory? `via` NULL: no. */
 bool evb_interest_is_starved(const struct evb_via *via, const struct evb_partition *part);
+
+/* Has Redis confirmed or refused it in that partition, on any connection? The hook `decided` sees
+ * the previous state. `via` NULL: no. */
+static inline bool evb_interest_was_answered(const struct evb_via *via,
+                                             const struct evb_partition *part)
+{
+    return via && via->answered & evb_partition_bit(part);
+}
 
 /* Has the bus left it in that partition? It has until Redis answers the return. `via` NULL: no. */
 static inline bool evb_interest_is_left(const struct evb_via *via, const struct evb_partition *part)

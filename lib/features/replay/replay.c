@@ -11,16 +11,16 @@
 #include "bus/deliver.h"
 #include "bus/receive.h"
 #include "features/claim/claim_event.h"
-#include "features/dropped/drop_gap.h"
 #include "features/replay/caught_up.h"
 #include "features/replay/replay_behind.h"
 #include "features/replay/replay_careful.h"
 #include "features/replay/replay_diverted.h"
 #include "features/replay/replay_final.h"
 #include "features/replay/replay_lag.h"
+#include "features/replay/replay_late.h"
+#include "features/replay/replay_origin.h"
 #include "features/replay/replay_recovery.h"
 #include "features/replay/replay_resumable.h"
-#include "features/replay/start.h"
 #include "local/follow_up.h"
 #include "local/retrier.h"
 #include <stdio.h>
@@ -41,6 +41,7 @@ static bool awaits_start(const struct evb_replay *replay)
 
 static void let_go(struct evb_replay *replay)
 {
+    evb_late_end_start(replay);
     evb_reader_stop(&replay->reader);
     evb_final_read_stop(replay);
     if (awaits_start(replay))
@@ -211,8 +212,10 @@ static enum evb_taken on_entry(struct evb_position at, const struct evb_reply *c
         evb_bus_progress(bus_of(replay)); /* the checkpoint can be saved again */
     enum evb_taken taken =
         evb_receive_entry_for(replay->part, replay->sub, at, channel, envelope, &to.how, &event);
-    if (event)
+    if (event) {
         evb_prefetch_weigh(&replay->reader.page, event->size);
+        evb_late_end_start(replay);
+    }
     if (event && replay->recovers && !replay->lags)
         evb_replay_count_recovered(replay);
     if (event && evb_sub_wants(replay->sub, to.how))
@@ -311,6 +314,7 @@ static void on_live(void *user)
         evb_replay_set_replaying(replay, false);
     if (replay->bookmark)
         evb_resumable_join(replay);
+    evb_late_on_live(replay);
     evb_replay_advance_soon(replay->sub);
 }
 
@@ -320,7 +324,7 @@ static void give_up(const char *why, void *user)
     struct evb_replay *replay = user;
     if (replay->latest)
         evb_last_stop(replay->latest);
-    if (!replay->starts_live)
+    if (!replay->starts_live && !evb_late_give_up(replay))
         evb_replay_report_unread(replay, EVB_LOSS_REFUSED, why, 0);
     evb_reader_skip(&replay->reader);
     replay->polls = evb_interest_is_left(replay->sub->entry->via, replay->part);
@@ -379,38 +383,6 @@ static const struct evb_progress_hooks progress_hooks = {stop_reading, has_bus_e
 
 /* ---- advancing the state ---- */
 
-/* `resumes`: it continues an earlier subscription, from a checkpoint or a saved position. */
-static void watch_drops(struct evb_replay *replay, bool resumes)
-{
-    struct evb_position at = replay->progress.cursor.at;
-    struct evb_buf buf = {0};
-    bool is_kept = replay->holder && replay->holder->start_field;
-    struct evb_partition *part = replay->part;
-    const char *key = is_kept ? replay->holder->start_field(replay->sub, &buf, &part) : NULL;
-    char *name = key ? evb_buf_take(&buf) : NULL;
-    struct evb_start_field field = {part, key, name};
-    uint64_t now_ms = (uint64_t)evb_server_clock_now_ms(&evb_replay_recovery(replay)->clock);
-    bool is_time = replay->from.kind == EVB_MOMENT_NOW || replay->from.kind == EVB_MOMENT_TIME;
-    if (resumes)
-        evb_drop_gap_resume(replay->part, replay->sub, at, field);
-    else
-        evb_drop_gap_begin(replay->part, replay->sub, is_time && at.ms > now_ms ? now_ms : at.ms,
-                           field);
-    evb_free(name);
-}
-
-/* The time from which missing events are a gap. A start in the past asks only for what the history
- * still has, unless it continues an earlier subscription. */
-static uint64_t owed_since_ms(const struct evb_replay *replay, bool resumes)
-{
-    uint64_t start_ms = replay->progress.cursor.at.ms;
-    struct evb_position created =
-        evb_start_position(&(struct evb_moment){.kind = EVB_MOMENT_NOW}, replay->sub->created_ms,
-                           evb_replay_recovery(replay));
-    resumes = resumes || (replay->bookmark && replay->from.kind == EVB_MOMENT_POSITION);
-    return resumes || start_ms > created.ms ? start_ms : created.ms;
-}
-
 static void seek(struct evb_replay *replay)
 {
     static const char evicted[] = "Redis has evicted the checkpoint, so the subscription starts as "
@@ -426,11 +398,11 @@ static void seek(struct evb_replay *replay)
     replay->evicted = false;
     if (replay->bookmark && asked)
         evb_resumable_check_start(replay);
-    replay->reader.owed_ms = owed_since_ms(replay, progress->checkpoints && !asked);
+    replay->reader.owed_ms = evb_origin_owed_ms(replay, progress->checkpoints && !asked);
     if (progress->cursor.exact || (progress->checkpoints && !asked))
         evb_claim_expect_all(replay->sub);
     if (replay->planned && !replay->has_sought && (progress->checkpoints || !replay->latest))
-        watch_drops(replay, !asked || replay->from.kind == EVB_MOMENT_POSITION);
+        evb_origin_watch_drops(replay, !asked || replay->from.kind == EVB_MOMENT_POSITION);
     replay->has_sought = true;
     if (progress->checkpoints && asked)
         evb_bus_progress(bus_of(replay)); /* there is a first checkpoint to save */
@@ -495,7 +467,7 @@ static void advance(struct evb_replay *replay)
         (replay->latest->step == EVB_LAST_STOPPED ? evb_last_start : evb_last_go)(replay->latest);
     } else if (evb_interest_is_live(replay->sub->entry->via, replay->part) ||
                evb_replay_is_starved(replay)) {
-        seek(replay);
+        (replay->late.is_starting && !progress->cursor.known ? evb_late_advance : seek)(replay);
     }
 }
 
@@ -584,6 +556,7 @@ static void on_decided(struct evb_entry *entry)
     EVB_LIST_EACH(&entry->subs, node)
         EVB_REPLAY_EACH(evb_container(node, evbus_sub, node), replay) {
             evb_replay_lists(bus_of(replay))->has_returned |= replay->polls;
+            evb_late_on_decided(replay);
             evb_replay_wake(replay);
         }
     pthread_mutex_unlock(&entry->registry->lock);
@@ -611,6 +584,8 @@ static void on_link_down(struct evb_partition *part)
     EVB_LIST_EACH(evb_replays_of(part->bus), node) {
         struct evb_replay *replay = evb_container(node, struct evb_replay, node);
         if (replay->part != part || (evb_replay_is_over(replay) && !replay->progress.checkpoints))
+            continue;
+        if (evb_late_on_link_down(replay))
             continue;
         if (atomic_load(&replay->sub->extra->replaying) & evb_partition_bit(part) &&
             replay->progress.cursor.known)
@@ -650,6 +625,10 @@ static bool take(evbus_sub *sub, evbus_event *event, unsigned how, struct evb_th
     struct evb_replay *replay =
         evb_replay_in(sub, evb_partition_of(bus->partition, event->type.ptr, event->type.length));
     struct evb_progress *progress = &replay->progress;
+    if (!evb_interest_was_answered(sub->entry->via, replay->part) || replay->reader.keeps_live)
+        evb_late_on_event(replay);
+    else if (!sub->extra->unread && !replay->planned && !progress->has_read) /* it cannot lag */
+        return !event->repeat && evb_sub_deliver(sub, event, how, thread);
     if (how & EVB_FROM_SELF && sub->extra->unread && evb_sub_wants(sub, how) &&
         !evb_replay_is_diverted(replay, event, how))
         evb_progress_await_own(progress, event);
@@ -778,11 +757,9 @@ static void use_positions(struct evbus *bus, evbus_sub *sub)
 }
 
 /* With full=lag, events that did not fit the backlog are read from the history. */
-static bool may_lag(const evbus_sub *sub, const struct evb_sub_options *options)
+static bool may_lag(const evbus_sub *sub)
 {
-    const struct evbus *bus = sub->keeper;
-    return bus->keeps_history && sub->full == EVB_FULL_LAG && sub->deliver != EVB_DELIVER_INLINE &&
-           options->scope != EVB_SCOPE_LOCAL;
+    return sub->full == EVB_FULL_LAG && sub->deliver != EVB_DELIVER_INLINE;
 }
 
 static void on_missed(const evbus_sub *sub, const struct evb_gap *gap)
@@ -877,9 +854,10 @@ static int attach(evbus_sub *sub, const struct evb_sub_options *options, const c
     int rc = evb_replay_read_from(sub, options, &from);
     if (rc != 0)
         return rc;
-    if (from.kind == EVB_MOMENT_NOW && !may_lag(sub, options))
+    if (from.kind == EVB_MOMENT_NOW && (!bus->keeps_history || options->scope == EVB_SCOPE_LOCAL))
         return 0;
-    sub->extra->unread = unread;
+    if (from.kind != EVB_MOMENT_NOW || may_lag(sub))
+        sub->extra->unread = unread;
     if (from.kind == EVB_MOMENT_NOW)
         return prepare(sub, part, &from, EVB_PROGRESS_LIVE);
     if ((rc = prepare(sub, part, &from, EVB_PROGRESS_SEEKING)) != 0)
@@ -897,6 +875,8 @@ static int wait_for_start(evbus_sub *sub, int timeout_ms)
     EVB_REPLAY_EACH(sub, replay)
         if (rc == 0 && replay->latest)
             rc = evb_last_wait(replay->latest, evb_time_left_ms(deadline_ms));
+        else if (rc == 0)
+            rc = evb_late_wait(replay, evb_time_left_ms(deadline_ms));
     return rc;
 }
 
@@ -946,11 +926,13 @@ static int open_replays(struct evbus *bus)
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     (void)away_us;
+    evb_replay_lists(part->bus)->unreadable &= ~evb_partition_bit(part);
     on_heartbeat(part->bus);
 }
 
 static bool close_replays(struct evbus *bus, enum evb_close_phase phase)
 {
+    evb_late_close(bus, phase);
     if (phase == EVB_CLOSE_CALLS)
         evb_replay_abandon_recovery(bus);
     if (phase != EVB_CLOSE_DROP)

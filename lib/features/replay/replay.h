@@ -6,19 +6,7 @@
 #define EVB_REPLAY_H
 #include "bus/feature.h"
 #include "config/moment.h"
-#include "features/replay/progress.h"
-
-/* Hooks of the feature that keeps the checkpoint. They run on the loop, and may be NULL. */
-struct evb_replay_holder {
-    void (*begin)(evbus_sub *sub); /* the subscription is registered */
-    /* A reference to the input that the handler gets instead of `event`; NULL: no memory. */
-    evbus_event *(*view)(evbus_sub *sub, evbus_event *event);
-    /* Returns the hash that has the checkpoint, and writes the name of the field for the start.
-     * Replaces `*part` if the hash is in another partition. */
-    const char *(*start_field)(const evbus_sub *sub, struct evb_buf *name,
-                               struct evb_partition **part);
-    bool history_optional; /* a missing history is a gap only once a position is known */
-};
+#include "features/replay/replay_state.h"
 
 /* Reads the option `from`, and checks that the bus can read the history if the options need that.
  * 0, or an error. */

@@ -11,7 +11,18 @@
 #include "redis/shard/access.h"
 
 struct evb_final_read;
-struct evb_replay_holder;
+
+/* Hooks of the feature that keeps the checkpoint. They run on the loop, and may be NULL. */
+struct evb_replay_holder {
+    void (*begin)(evbus_sub *sub); /* the subscription is registered */
+    /* A reference to the input that the handler gets instead of `event`; NULL: no memory. */
+    evbus_event *(*view)(evbus_sub *sub, evbus_event *event);
+    /* Returns the hash that has the checkpoint, and writes the name of the field for the start.
+     * Replaces `*part` if the hash is in another partition. */
+    const char *(*start_field)(const evbus_sub *sub, struct evb_buf *name,
+                               struct evb_partition **part);
+    bool history_optional; /* a missing history is a gap only once a position is known */
+};
 
 struct evb_caught_up {                 /* see caught_up.h */
     atomic_bool is_marked, is_reached; /* any thread; neither is ever cleared */
@@ -55,6 +66,13 @@ struct evb_replay {
         int64_t unlogged_crashes;
         bool is_on, awaits_reply;
     } careful;
+    struct {                  /* see replay_late.h */
+        int64_t confirmed_ms; /* monotonic: when Redis confirmed the channel; 0: not yet */
+        int64_t held_ms;      /* monotonic: when the first live event was kept; 0: none was */
+        bool has_begun;       /* a subscription starts late at most once */
+        bool is_starting;     /* it has neither read an event nor joined the live ones */
+        bool is_awaited;      /* by evbus_sub_wait(); written under the subscription's lock */
+    } late;
     struct evb_progress progress;
     struct evb_reader reader;
     struct evb_final_read *final; /* owned; NULL: it has not begun */
@@ -108,6 +126,9 @@ struct evb_replay_lists {
     int announced;          /* evbus.slow events since the last recovery was handed over */
     int64_t handed_over_ms; /* monotonic */
     int64_t warned_ms;      /* monotonic: when lost ground was last logged */
+    /* see replay_late.h */
+    uint64_t unreadable;         /* bits: partitions that have refused a read on this connection */
+    struct evb_timer hold_timer; /* initialized on demand */
 };
 
 static inline struct evb_replay_lists *evb_replay_lists(const struct evbus *bus)

@@ -43,6 +43,8 @@ void evb_reader_init(struct evb_reader *reader, struct evb_stream *stream, struc
 
 static void drop_held(struct evb_reader *reader)
 {
+    if (reader->keeps_live)
+        return;
     for (size_t i = 0; i < reader->held_count; i++)
         evbus_event_unref(reader->held[i]);
     evb_free(reader->held);
@@ -299,7 +301,7 @@ void evb_reader_stop(struct evb_reader *reader)
 void evb_reader_hold(struct evb_reader *reader, evbus_event *event)
 {
     reader->laps.live_events++;
-    if (!reader->asked || reader->overflow)
+    if (!(reader->asked || reader->keeps_live) || reader->overflow)
         return; /* the next page has it */
     evbus_event **held =
         evb_grow(reader->held, reader->held_count, &reader->held_room, sizeof(evbus_event *));
@@ -349,6 +351,7 @@ static void join(struct evb_reader *reader)
 void evb_reader_skip(struct evb_reader *reader)
 {
     forget_request(reader);
+    reader->keeps_live = false;
     reader->run++;
     if (!reader->inside) /* the starting position was never confirmed */
         reader->at = (struct evb_position){0, 0};
@@ -796,6 +799,7 @@ static void on_page(const struct evb_reply *reply, void *user)
         reader->reads_all = true; /* frequent changes must not stall it */
         evb_reader_go(reader);
     } else {
+        reader->keeps_live = false;
         note_transfer(reader, evb_page_size_of(reply).bytes, reader->sent);
         take_page(reader, reply);
     }

@@ -108,6 +108,9 @@ struct evb_reader {
     evbus_event **held; /* owned array of refs, in the order they came */
     size_t held_count, held_room;
     int64_t held_bytes;
+    /* Set by the owner while the history may be unreadable: live events are held even if no page is
+     * under way, and outlast a stop. The first page, or skipping, clears it. */
+    bool keeps_live;
     bool has_read;       /* Redis has answered with a page, so the user had the permission */
     int64_t denied_ms;   /* monotonic: since when it is denied; 0: it is not */
     int64_t unstored_ms; /* facts.unstored.to_ms that it has last started with */

@@ -114,6 +114,24 @@ int64_t evb_server_clock_time_ms(const struct evb_server_clock *clock, int64_t m
     return mono_ms + evb_min(then_ms, newest_ms);
 }
 
+/* A barrier that was slow to reach Redis overstates the offset, so the estimate bounds it. */
+int64_t evb_server_clock_after_ms(const struct evb_server_clock *clock, int64_t mono_ms,
+                                  int64_t limit_ms)
+{
+    if (!clock->count)
+        return 0;
+    int count = count_at(clock, mono_ms);
+    const struct evb_clock_sample *then = &clock->samples[count ? count - 1 : 0];
+    int64_t ms = mono_ms + evb_min(most_offset_ms(then), then->offset_ms + AGREE_MS) + 1;
+    if (then->asked_ms >= limit_ms)
+        return ms;
+
+    int64_t least_ms = INT64_MIN;
+    for (int i = 0; i < clock->count; i++)
+        least_ms = evb_max(least_ms, least_offset_ms(&clock->samples[i]));
+    return evb_min(ms, limit_ms + least_ms);
+}
+
 /* A new subscription sends a barrier, which can be answered in the same millisecond and yet include
  * later events. The first barrier belongs to the handshake. */
 struct evb_position evb_server_clock_reached(const struct evb_server_clock *clock, int64_t mono_ms)

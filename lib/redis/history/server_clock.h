@@ -41,6 +41,10 @@ void evb_server_clock_update(struct evb_server_clock *clock, int64_t server_ms, 
 /* The server's time at a monotonic one, never too late for the positions of later events.
  * 0: unknown. */
 int64_t evb_server_clock_time_ms(const struct evb_server_clock *clock, int64_t mono_ms);
+/* A server time that is later than the positions of all events from before `mono_ms`, unless that
+ * would make it later than the monotonic time `limit_ms`. 0: unknown. */
+int64_t evb_server_clock_after_ms(const struct evb_server_clock *clock, int64_t mono_ms,
+                                  int64_t limit_ms);
 /* A position that the history had reached at that monotonic time; 0-0: none is known. */
 struct evb_position evb_server_clock_reached(const struct evb_server_clock *clock, int64_t mono_ms);
 
