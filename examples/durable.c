@@ -68,8 +68,8 @@ int main(int argc, char **argv)
 
     evbus *bus = evbus_open_env(NULL, "log.stderr=yes");
     evbus_sub *gaps = evbus_subscribe(bus, "evbus.gap", NULL, report_gap, NULL);
-    /* from= applies only to the first run. key=all keeps the order on the worker threads. */
-    const char *options = "durable=order-status from=all deliver=workers key=all";
+    /* from= applies only to the first run. */
+    const char *options = "durable=order-status from=all deliver=workers";
     evbus_sub *orders = evbus_subscribe(bus, "order.*", options, project, &folder);
     if (!gaps || !orders) /* also if the bus could not be opened */
         errx(1, "%s", evbus_last_error());

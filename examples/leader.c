@@ -18,7 +18,7 @@
 
 /* when=always also polls while Redis is connected, which finds a task whose event was lost. With
  * away=last, the leader keeps polling in an outage, and may overlap with its successor. */
-#define OPTIONS "leader=scheduler poll=2s when=always away=last retries=3 deliver=workers key=all"
+#define OPTIONS "leader=scheduler poll=2s when=always away=last retries=3 deliver=workers"
 
 static int fail(long id, const char *step)
 {

@@ -294,7 +294,8 @@ int evbus_last_obstacle(int64_t *id);
  *          call the handler on the bus's loop, on the publishing thread, or on worker threads (as
  *          many as the setting `workers` says)
  *  key=type|correlation|source|attr:NAME|all|none
- *          for workers: events with the same key are handled in order, one at a time
+ *          for workers: events with the same key are handled in order, one at a time; the default
+ *          is all, but type in a group and for requests
  *  size=N, bytes=SIZE, full=drop-oldest|drop-newest|lag
  *          limits for waiting events, and what happens when one is reached; lag: read the rest from
  *          the history later. The defaults are the settings queue.*
@@ -311,6 +312,8 @@ int evbus_last_obstacle(int64_t *id);
  *  group=NAME, retries=N, timeout=TIME
  *          each event is handled by one member of the group; after the last retry, it is published
  *          as "<type>.dead"; an event that is not settled within the timeout has failed
+ *  handler=ID
+ *          for bindings: identifies the handler; a group takes only one for a pattern on each bus
  *  stall=TIME
  *          report the subscription as stalled if it has had work and finished none for this long
  *  claim=NAME

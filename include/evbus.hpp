@@ -447,8 +447,9 @@ public:
         using Kept = std::pair<responder, std::decay_t<Handler>>;
         auto kept =
             std::make_unique<Kept>(responder_of(pattern, options), std::forward<Handler>(handler));
+        const std::string all = with_identity(view(options), kept->second);
         subscription sub(
-            checked(evbus_subscribe(raw(), pattern, options, &bus::handle<Kept>, kept.get())));
+            checked(evbus_subscribe(raw(), pattern, all.c_str(), &bus::handle<Kept>, kept.get())));
         evbus_sub_on_free(sub.raw(), [](void *user) { delete static_cast<Kept *>(user); });
         (void)kept.release();
         return sub;
@@ -537,6 +538,35 @@ private:
         const std::string_view types = view(pattern);
         return {raw(), types.find_first_of("*>") != types.npos || types.rfind("glob:", 0) == 0,
                 view(options).find("claim=") != types.npos};
+    }
+
+    /* The library refuses a second handler in one group. It can distinguish handlers of different
+     * types, such as lambdas, but needs the option `handler` for the others. */
+    template <class Handler>
+    static std::string with_identity(std::string_view options, const Handler &handler)
+    {
+        const std::size_t id = identity(handler);
+        const bool adds = id != 0 && options.find("group") != options.npos &&
+                          options.find("handler=") == options.npos;
+        return (adds ? "handler=" + std::to_string(id) + " " : std::string()).append(options);
+    }
+    template <class Handler>
+    static std::size_t identity(const Handler &handler) noexcept
+    {
+        if constexpr (std::is_pointer_v<Handler>)
+            return std::hash<Handler>()(handler);
+        else
+            return 0;
+    }
+    template <class Signature>
+    static std::size_t identity([[maybe_unused]] const std::function<Signature> &handler) noexcept
+    {
+#ifdef __cpp_rtti
+        const auto *function = handler.template target<Signature *>();
+        return function ? identity(*function) : handler.target_type().hash_code();
+#else
+        return 0;
+#endif
     }
 
     static ::evbus *open(const settings &settings)

@@ -240,6 +240,25 @@ TEST_CASE("a job whose handler throws comes again")
     CHECK(sub.stat("failed") == 2);
 }
 
+TEST_CASE("a group refuses a second handler")
+{
+    const server server;
+    const auto bus = connected(server);
+    const auto check = [&bus](const auto &first, const auto &second) {
+        const auto one = bus.subscribe("job", "group=g", first);
+        const auto same = bus.subscribe("job", "group=g", first);
+        CHECK(error_of([&] { (void)bus.subscribe("job", "group=g", second); }).code() ==
+              EVBUS_EINVAL);
+    };
+    const auto invoice = [](const evbus::event &) {};
+    const auto book = [](const evbus::event &) { throw std::runtime_error("unused"); };
+    using function = std::function<void(const evbus::event &)>;
+    check(invoice, book);
+    check(+invoice, +book);
+    check(function(invoice), function(book));
+    check(function(+invoice), function(+book));
+}
+
 TEST_CASE("a dead letter has the text of the exception")
 {
     const server server;

@@ -47,6 +47,9 @@ func (b *Bus) Consume(ctx context.Context, pattern string, handler func(context.
 		return nil, &Error{ErrInvalid, "the handler is nil"}
 	}
 	o.forHandler()
+	if o.has("group") && !o.has("handler") { // the library refuses a second one in the group
+		o["handler"] = fmt.Sprintf("%p", handler)
+	}
 	c := &consumer{
 		Subscription: b.newSubscription(ctx, o), handler: handler, timeout: o.duration("timeout"),
 		hasCheckpoint: o.has("durable", "leader"), isLeader: o.has("leader"), isPlain: !o.needAck(),

@@ -35,6 +35,16 @@ func TestTimeoutCancelsTheHandler(t *testing.T) {
 		[]any{2, true})
 }
 
+func TestGroupRefusesASecondHandler(t *testing.T) {
+	bus := newServer(t).open("crew")
+	invoice := func(context.Context, *evbus.Event) error { return nil }
+	book := func(ctx context.Context, _ *evbus.Event) error { return ctx.Err() }
+	must(t, bus.Handle(background, "job", invoice, evbus.Group("crew")))
+	must(t, bus.Handle(background, "job", invoice, evbus.Group("crew")))
+	is(t, bus.Handle(background, "job", book, evbus.Group("crew")), evbus.ErrInvalid)
+	must(t, bus.Handle(background, "job", book, evbus.Group("ledger")))
+}
+
 func TestTimeoutReachesDerivedContexts(t *testing.T) {
 	bus := newServer(t).open("crew")
 	results := make(chan error, 1)

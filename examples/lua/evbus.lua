@@ -1023,6 +1023,9 @@ function Bus:subscribe(pattern, options, handler)
     elseif options.group then
         others = others .. " ack=call"
     end
+    if handler and options.group and not options.handler then -- the library refuses a second one in the group
+        others = ("%s handler=%p"):format(others, handler)
+    end
     local raw = lib.evbus_queue_subscribe(queue, pattern, others, 0)
     if raw == nil then
         return failed()

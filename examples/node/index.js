@@ -23,6 +23,7 @@ const { ERROR, toLog, toWarn } = require('./log.js');
 const { reword } = require('./messages.js');
 const { C, check, ECLOSED, EvbusError, takeText, waitFor } = require('./native.js');
 const { openBus } = require('./open.js');
+const { withIdentity } = require('./options.js');
 const { causeIds, RawJson, sendEvent, toFields } = require('./outgoing.js');
 const { buses } = require('./owned.js');
 const { Waiters } = require('./room.js');
@@ -241,7 +242,8 @@ class Bus {
         pattern,
         'names an event type, not the connection; await connected() for that',
       );
-    return this.#subscribe(pattern, toOptions(HANDLER_OPTIONS, options, this.#warn), {
+    const all = withIdentity(toOptions(HANDLER_OPTIONS, options, this.#warn), handler);
+    return this.#subscribe(pattern, all, {
       handle: traceHandler(this.#tracer, (event) => handler(event)),
       onError: (error, event) => this.#reportFailure(error, event),
     });
@@ -262,7 +264,7 @@ class Bus {
     };
     return this.#subscribe(
       pattern,
-      { ...options, ack: 'auto' },
+      { ...withIdentity(options, handler), ack: 'auto' },
       {
         handle: traceHandler(this.#tracer, reply),
         onError: (error, event) => this.#logFailure(error, event),

@@ -73,4 +73,21 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { qu
   };
 }
 
-module.exports = { readOptions };
+/** @type {WeakMap<Function, number>} */
+const handlerIds = new WeakMap();
+let lastHandlerId = 0;
+
+/**
+ * Adds the option `handler`, by which the library refuses a second function in one group.
+ * @template {import('./evbus.js').SubscribeOptions} T
+ * @param {T} options
+ * @param {Function} handler
+ * @returns {T}
+ */
+function withIdentity(options, handler) {
+  if (options.group === undefined) return options;
+  if (!handlerIds.has(handler)) handlerIds.set(handler, ++lastHandlerId);
+  return { handler: handlerIds.get(handler), ...options };
+}
+
+module.exports = { readOptions, withIdentity };

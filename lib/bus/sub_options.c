@@ -281,6 +281,7 @@ static int parse(struct evb_sub_options *options, const struct evbus *bus, enum 
         {SUBS, {"durable", EVB_VALUE_TEXT, NULL, 1, 200, &options->durable}},
         {SUBS, {"claim", EVB_VALUE_TEXT, NULL, 1, 200, &options->claim}},
         {SUBS, {"group", EVB_VALUE_TEXT, NULL, 1, 64, &options->group}},
+        {SUBS, {"handler", EVB_VALUE_TEXT, NULL, 1, 200, &options->handler}},
         {SUBS, {"retries", EVB_VALUE_TEXT, NULL, 0, 0, &retries}},
         {SUBS, {"timeout", EVB_VALUE_DURATION, NULL, 1, INT32_MAX, &options->timeout_ms}},
         {SUBS, {"stall", EVB_VALUE_DURATION, NULL, 1, INT64_MAX, &options->stall_ms}},
@@ -367,4 +368,5 @@ void evb_sub_options_fini(struct evb_sub_options *options)
     evb_free(options->group);
     evb_free(options->leader);
     evb_free(options->poll);
+    evb_free(options->handler);
 }

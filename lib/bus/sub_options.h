@@ -34,7 +34,7 @@ struct evb_sub_options {
     int64_t stall_ms;           /* 0: not given */
     int64_t timeout_ms;         /* of a group's jobs; 0: none */
     char *key, *from, *durable, *claim, *group; /* owned; NULL: not given */
-    char *leader, *poll;                        /* the same */
+    char *leader, *poll, *handler;              /* the same */
     int64_t away;                               /* EVB_AWAY_*, or -1 */
     int64_t when;                               /* EVB_POLL_*, or -1 */
     int64_t poll_ms;                            /* 0: no poll */

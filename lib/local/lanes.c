@@ -37,6 +37,11 @@ static struct evb_text of_all(const evbus_event *event)
     return (struct evb_text){"", 0};
 }
 
+static struct evb_text of_request_type(const evbus_event *event)
+{
+    return event->exchange ? event->type : of_all(event);
+}
+
 static const char attr_prefix[] = "attr:";
 
 static const struct {
@@ -86,6 +91,11 @@ void evb_lanes_ignore_keys(struct evb_lanes *lanes)
     lanes->attr = NULL;
     lanes->key_of = NULL;
     lanes->is_sequential = true;
+}
+
+void evb_lanes_order_events(struct evb_lanes *lanes)
+{
+    lanes->key_of = of_request_type;
 }
 
 bool evb_lanes_key_text(const struct evb_lanes *lanes, const evbus_event *event,

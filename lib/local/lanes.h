@@ -67,6 +67,9 @@ struct evb_lanes *evb_lanes_new(const char *key, int64_t max_events, int64_t max
 void evb_lanes_free(struct evb_lanes *lanes); /* drops what waits, uncounted; NULL is fine */
 /* Before the first event: all are taken in the order of their arrival. */
 void evb_lanes_ignore_keys(struct evb_lanes *lanes);
+/* Before the first event, instead of the default key: all events share one key, except requests.
+ * Their key is the type, so that a handler can wait for a request to its own subscription. */
+void evb_lanes_order_events(struct evb_lanes *lanes);
 /* Its key, "" if it lacks that. False: these lanes have no keys. Without lock, as the next one. */
 bool evb_lanes_key_text(const struct evb_lanes *lanes, const evbus_event *event,
                         struct evb_text *text);

@@ -244,11 +244,35 @@ static bool make_room(struct evb_registry *registry)
     return true;
 }
 
+/* Two different handlers would each get a part of the jobs. Lock held. */
+static int check_group_handler(const struct evb_registry *registry, const evbus_sub *sub,
+                               const char *pattern)
+{
+    const struct evb_group_handler *own = sub->extra->group_handler;
+    struct evb_entry *entry =
+        own ? evb_map_get(&registry->entries, pattern, strlen(pattern)) : NULL;
+    if (!entry)
+        return 0;
+
+    EVB_LIST_EACH(&entry->subs, node) {
+        const evbus_sub *member = evb_container(node, evbus_sub, node);
+        const struct evb_group_handler *other = member->extra->group_handler;
+        if (other && other->id != own->id && strcmp(other->group, own->group) == 0 &&
+            atomic_load(&member->state) == EVB_SUB_LIVE)
+            return evb_fail(EVBUS_EINVAL,
+                            "group %s of %s already has another handler on this bus, and each job "
+                            "would reach only one of them: give each handler its own group",
+                            own->group, pattern);
+    }
+    return 0;
+}
+
 int evb_registry_add(struct evb_registry *registry, evbus_sub *sub, const char *pattern)
 {
     bool look = false;
     pthread_mutex_lock(&registry->lock);
-    int rc = registry->closed ? evb_fail(EVBUS_ECLOSED, "the bus is closed") : 0;
+    int rc = registry->closed ? evb_fail(EVBUS_ECLOSED, "the bus is closed")
+                              : check_group_handler(registry, sub, pattern);
     struct evb_entry *entry = rc == 0 && make_room(registry) ? entry_get(registry, pattern) : NULL;
     if (rc == 0 && !entry)
         rc = EVBUS_ENOMEM;

@@ -74,7 +74,7 @@ int evb_registry_init(struct evb_registry *registry, bool wants_redis,
                       void (*interest)(struct evb_entry *entry, void *user), void *user);
 void evb_registry_fini(struct evb_registry *registry);
 /* Adds a finished subscription (the registry takes a reference of its own). EVBUS_ECLOSED,
- * EVBUS_ENOMEM. */
+ * EVBUS_ENOMEM; EVBUS_EINVAL: its group has another handler for the pattern. */
 int evb_registry_add(struct evb_registry *registry, evbus_sub *sub, const char *pattern);
 void evb_registry_remove(struct evb_registry *registry, evbus_sub *sub); /* once; more is fine */
 /* No subscription is taken any more; answers all there are as an owned array of refs. */

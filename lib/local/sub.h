@@ -104,6 +104,11 @@ struct evb_limit { /* so many handler calls, or events put in the queue: then it
 
 struct evb_gap;
 
+struct evb_group_handler { /* of a group's member; see evb_registry_add() */
+    uint64_t id;           /* the function's address, or a hash of the option handler */
+    char group[];
+};
+
 struct evb_sub_extra { /* what only features need: most subscriptions have none */
     /* What each feature keeps for it, which that one owns: features/features.h has the places.
      * Fixed after init; NULL: its options ask for nothing of that feature. */
@@ -112,6 +117,8 @@ struct evb_sub_extra { /* what only features need: most subscriptions have none 
     const struct evb_stage *stage[EVB_SUB_STAGES];
     int stage_count;
     evbus_event_fn handler;
+    struct evb_group_handler *group_handler; /* owned; NULL: a loop, or in no group */
+
     struct evb_explicit *explicit; /* owned; NULL: it has no ack=explicit */
     void (*ended)(evbus_sub *sub); /* with `explicit`: it has ended; no lock is held */
     /* Both NULL: it does not retry in place. A feature owns `retrier`. */

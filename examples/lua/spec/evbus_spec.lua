@@ -374,6 +374,21 @@ describe("with Redis", function()
         assert(there:close())
     end)
 
+    it("a group refuses a second handler", function()
+        local bus, options = open("crew"), { group = "billing" }
+        local members = {}
+        for i, handler in ipairs({ print, print, false }) do
+            members[i] = assert(bus:subscribe("bill", options, handler or nil))
+        end
+        local refused, message, code = bus:subscribe("bill", options, function() end)
+        assert.are.same({ nil, "EINVAL" }, { refused, code })
+        assert.matches("already has another handler", message)
+        for _, member in ipairs(members) do
+            member:close()
+        end
+        assert(bus:close())
+    end)
+
     it("a job whose loop fails comes again", function()
         local bus = open("crew")
         local jobs = assert(bus:subscribe("job", { group = "crew" }))

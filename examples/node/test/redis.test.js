@@ -77,6 +77,18 @@ test('what was published while Redis was away arrives afterwards', async () => {
   );
 });
 
+test('a group refuses a second handler, but not the same one or a loop', async () => {
+  const bus = await open('worker');
+  const options = { group: 'billing' };
+  const invoice = () => {};
+  const members = [bus.on('sale', invoice, options), bus.on('sale', invoice, options)];
+  assert.throws(() => bus.on('sale', () => {}, options), /group billing of sale already has another/);
+  assert.throws(() => bus.respond('sale', () => {}, options), /another handler/);
+  members.push(bus.subscribe('sale', options), bus.subscribe('sale', options));
+  for (const member of members) member.close();
+  bus.on('sale', () => {}, options).close();
+});
+
 test('a job in whose midst a loop was left comes again, unless it was acknowledged', async () => {
   const bus = await open('worker', { 'group.retry.delay': '10ms' });
   const jobs = () => bus.subscribe('parcel', { group: 'drivers' });

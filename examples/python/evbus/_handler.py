@@ -52,6 +52,15 @@ def refuse_unfinished(result: object) -> None:
         raise TypeError("this returns an awaitable, which nothing awaits: subscribe the coroutine function itself")
 
 
+def identity(function: object) -> str:
+    """The option handler. Each access to a method creates a new object, so its parts identify it."""
+    if inspect.ismethod(function):
+        return f"{id(function.__self__)}.{id(function.__func__)}"
+    if inspect.isbuiltin(function):
+        return f"{id(function.__self__)}.{function.__name__}"
+    return str(id(function))
+
+
 class Handler(Subscription):
     """A subscription that calls a function with each event."""
 
@@ -65,6 +74,7 @@ class Handler(Subscription):
         self._cancelled = False
         self._connections = Connections(spec.pattern)
         self._in_group = "group" in spec.options
+        self._identity: Options = {"handler": identity(spec.function)} if self._in_group else {}
         self._has_inputs = any(name in spec.options for name in SHARED)
         self._is_tracked = self._has_inputs or bus.inherits
         self._manual = spec.options.get("ack") == "call"
@@ -98,7 +108,7 @@ class Handler(Subscription):
 
     def _explicit_options(self, defaults: Options, queue_size: int) -> Options:
         refuse_resumable(self.spec.options)
-        options = {**defaults, **self.spec.options}
+        options = {**defaults, **self._identity, **self.spec.options}
         if options.get("ack", "next") not in ACKS:
             raise error(Code.EINVAL, f'ack must be "next" or "call", not {options["ack"]!r}')
         if options.get("ack") == "explicit":
@@ -217,7 +227,8 @@ class Callback(Handler):
         number = next(self._numbers)
         self.active[number] = self, bus
         try:
-            self._handle = lib.evbus_subscribe(bus, self.pattern, option_string(self.spec.options), _on_event, number)
+            options = option_string({**self._identity, **self.spec.options})
+            self._handle = lib.evbus_subscribe(bus, self.pattern, options, _on_event, number)
         except Exception:
             del self.active[number]
             raise

@@ -233,6 +233,28 @@ class Threads(WithRedis):
             bus.publish("a")
         self.assertEqual(subscription.stats()["delivered"], 1)
 
+    def test_a_group_refuses_a_second_handler(self) -> None:
+        async def book(job: evbus.Event) -> None:
+            pass
+
+        async def subscribe_coroutine() -> None:
+            bus.subscribe("job", book, group="crew")
+
+        bus = self.open()
+        ways: list[Any] = ["loop", "workers"]
+        invoiced: list[evbus.Event] = []
+        first = [bus.subscribe("job", invoiced.append, group="crew", deliver=way) for way in ways]
+        for way in ways:
+            with self.assertRaisesRegex(evbus.Error, "group crew of job already has another handler"):
+                bus.subscribe("job", print, group="crew", deliver=way)
+        with self.assertRaisesRegex(evbus.Error, "another handler"):
+            asyncio.run(subscribe_coroutine())
+
+        with bus.events("job", group="crew"), bus.events("job", group="crew"):
+            for subscription in first:
+                subscription.cancel()
+            bus.subscribe("job", print, group="crew")
+
     def test_a_pattern_group_warns_about_its_default(self) -> None:
         bus = self.open()
         with self.assertLogs("evbus") as logs:

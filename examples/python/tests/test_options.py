@@ -13,7 +13,7 @@ from support import ROOT, WithRedis
 class Options(WithRedis):
     def test_every_option_of_the_library_is_a_keyword(self) -> None:
         table = re.findall(r'\{(\w+), \{"(\w+)", EVB_VALUE', (ROOT / "lib/bus/sub_options.c").read_text())
-        for_bindings_and_gateways = {"batch", "discard", "expired"}
+        for_bindings_and_gateways = {"batch", "discard", "expired", "handler"}
         options = {name for _, name in table} - for_bindings_and_gateways
         methods: list[tuple[Any, str]] = [
             (evbus.Bus.on, "resumable"),

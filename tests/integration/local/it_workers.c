@@ -91,7 +91,7 @@ static void publish_by_two(evbus *bus, int events, bool by_type)
 #define ROOMY "deliver=workers size=1000000 bytes=1GiB "
 
 static const char *const key_options[] = {ROOMY "key=attr:key", ROOMY "key=correlation",
-                                          ROOMY "key=source", ROOMY "key=type", ROOMY};
+                                          ROOMY "key=source", ROOMY "key=type"};
 enum { BY_TYPE = 3 };
 
 static void expect_order(struct watch *watch, evbus_sub *sub, int events)
@@ -456,7 +456,7 @@ int main(int argc, char **argv)
     TCase *loops = tcase_create("loops");
     suite_set_timeout(loops, 60);
     tcase_add_loop_test(loops, order_of_each_key, 0, sizeof key_options / sizeof key_options[0]);
-    tcase_add_loop_test(loops, different_keys_meet, 0, BY_TYPE + 2);
+    tcase_add_loop_test(loops, different_keys_meet, 0, BY_TYPE + 1);
     tcase_add_loop_test(loops, one_key_never_meets_itself, 0, 2);
     tcase_add_loop_test(loops, bounds_to_the_last_event, 0, 5);
     suite_add_tcase(suite, loops);

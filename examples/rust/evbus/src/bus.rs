@@ -3,7 +3,7 @@ use crate::error::{c, check, long_ms, made, ms, taken, Result};
 use crate::event::{Draft, Event};
 use crate::queue::Queue;
 use crate::reason::Responder;
-use crate::subscription::{free, handle, Kept, Outcome, Subscription};
+use crate::subscription::{free, handle, with_identity, Kept, Outcome, Subscription};
 use evbus_sys as sys;
 use std::ptr::{self, NonNull};
 use std::sync::Arc;
@@ -109,7 +109,7 @@ impl Bus {
         O: Outcome,
     {
         let responder = Responder::new(self.raw(), pattern, options);
-        let (pattern, options) = (c(pattern)?, c(options)?);
+        let (pattern, options) = (c(pattern)?, c(&with_identity(options, &handler))?);
         let user: *mut Kept<F> = Box::into_raw(Box::new((responder, handler)));
         // SAFETY: the handler lives until C calls free(), or until here if there is no subscription.
         unsafe {

@@ -4,10 +4,15 @@ use crate::error::{c, check, ms, view, Result};
 use crate::event::Event;
 use crate::reason::{self, Responder};
 use evbus_sys as sys;
+use std::any::{type_name, TypeId};
+use std::collections::hash_map::DefaultHasher;
+use std::hash::{Hash, Hasher};
+use std::mem::size_of;
 use std::mem::ManuallyDrop;
 use std::os::raw::{c_int, c_void};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::ptr::NonNull;
+use std::slice;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -139,4 +144,20 @@ where
 /// Frees the handler that `user` points to.
 pub(crate) unsafe extern "C" fn free<F>(user: *mut c_void) {
     let _ = catch_unwind(AssertUnwindSafe(|| drop(Box::from_raw(user.cast::<Kept<F>>()))));
+}
+
+/// Adds the option `handler`, by which the library refuses a second handler in one group. The
+/// address of `handle` would not do, because the compiler may merge or duplicate its instances.
+pub(crate) fn with_identity<F: 'static>(options: &str, handler: &F) -> String {
+    if !options.contains("group") || options.contains("handler=") {
+        return options.to_owned();
+    }
+    let mut hasher = DefaultHasher::new();
+    TypeId::of::<F>().hash(&mut hasher);
+    if !type_name::<F>().contains("{closure") {
+        // SAFETY: any other `Fn` is a function, which has no bytes, or a pointer without padding.
+        let bytes = unsafe { slice::from_raw_parts((handler as *const F).cast(), size_of::<F>()) };
+        hasher.write(bytes);
+    }
+    format!("handler={:x} {options}", hasher.finish())
 }

@@ -126,6 +126,22 @@ fn events_cross_processes_and_an_outage() -> Result<(), Error> {
 }
 
 #[test]
+fn a_group_refuses_a_second_handler() -> Result<(), Error> {
+    let server = Server::start();
+    let bus = connected(&server, "test");
+    let closure = |_: &evbus::Event| ();
+    let _first = bus.subscribe("job", "group=a", closure)?;
+    let _same = bus.subscribe("job", "group=a", closure)?;
+    assert!(bus.subscribe("job", "group=a", |_| ()).is_err());
+
+    let pointers: [fn(&evbus::Event); 2] = [|_| (), |job| println!("{}", job.kind())];
+    let _first = bus.subscribe("job", "group=b", pointers[0])?;
+    let _same = bus.subscribe("job", "group=b", pointers[0])?;
+    assert!(bus.subscribe("job", "group=b", pointers[1]).is_err());
+    Ok(())
+}
+
+#[test]
 fn a_job_whose_handler_panics_or_fails_comes_again() -> Result<(), Error> {
     let server = Server::start();
     let bus = connected(&server, "test");
