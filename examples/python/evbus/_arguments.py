@@ -1,7 +1,6 @@
 """Converts each kind of argument: durations, points in time, names and numbers. _options.py has the keywords.
 
-An error names the parameter and what it takes. A misread value that programs may already pass causes a warning
-instead. Neither shows the value, which may be a secret.
+An error names the parameter and what it takes. It never shows the value, which may be a secret.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ import re
 from contextlib import suppress
 from datetime import date, datetime, timedelta, timezone
 from enum import Enum
-from typing import Any, Dict, Optional, Tuple, Union
+from typing import Any, Optional, Union
 
 Name = Union[str, Enum]  # an Enum stands for its value
 Seconds = Union[float, timedelta, str]  # a text is a number, or has a unit: "500ms"
@@ -26,8 +25,6 @@ LARGEST = 10**18 - 1  # fits an int64_t, and the digits that an envelope allows 
 LONGEST_WAIT = 1e9  # seconds; Python's locks refuse an infinite timeout
 UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
-_warned: Dict[Tuple[str, str], object] = {}
-
 
 def kind_of(value: object) -> str:
     if isinstance(value, Enum):
@@ -35,15 +32,9 @@ def kind_of(value: object) -> str:
     return str(value) if value is None or isinstance(value, bool) else type(value).__name__
 
 
-def warn(parameter: str, value: object, advice: str) -> None:
-    """Log once for each parameter and kind of value."""
-    kind, mine = kind_of(value), object()
-    if _warned.setdefault((parameter, kind), mine) is mine:
-        log.warning("%s (%s) %s", parameter, kind, advice)
-
-
-def has_warned(parameter: str, value: object) -> bool:
-    return (parameter, kind_of(value)) in _warned
+def misuse(parameter: str, value: object, problem_and_remedy: str) -> TypeError:
+    """The error for an argument that would be ignored or misread."""
+    return TypeError(f"{parameter} ({kind_of(value)}) {problem_and_remedy}")
 
 
 def refusal(parameter: str, value: object, expected: str) -> TypeError:
@@ -89,7 +80,7 @@ def as_seconds(parameter: str, value: Any) -> float:
     if isinstance(value, str) and (found := re.fullmatch(r"(\d+)(ms|s|m|h|d)", value)):
         return float(found[1]) * UNITS[found[2]]
     if isinstance(value, bool):
-        warn(parameter, value, f"counts as {value:d} s: pass seconds, a timedelta or None")
+        raise refusal(parameter, value, "seconds, a timedelta or None")
 
     try:
         return float(value)
@@ -120,8 +111,8 @@ def as_ttl_ms(value: object) -> int:
 def as_redelivery_ms(delay: object) -> int:
     milliseconds = as_milliseconds("delay", delay)
     if milliseconds > INT_MAX:
-        warn("delay", delay, "is cut to 24.8 days, the limit of a redelivery: publish with delay= to wait longer")
-    return max(-INT_MAX, min(milliseconds, INT_MAX))
+        raise ValueError("delay must be at most 24.8 days for a redelivery: publish with delay= to wait longer")
+    return max(-INT_MAX, milliseconds)
 
 
 def as_timeout(value: object, parameter: str = "timeout") -> Optional[float]:
@@ -131,8 +122,7 @@ def as_timeout(value: object, parameter: str = "timeout") -> Optional[float]:
 
     seconds = as_seconds(parameter, value)
     if math.isnan(seconds):
-        warn(parameter, value, "is NaN, and is ignored: pass seconds, a timedelta or None")
-        return None
+        raise ValueError(f"{parameter} must be a number of seconds, not NaN")
     return max(0, min(seconds, LONGEST_WAIT))
 
 
@@ -162,9 +152,9 @@ def as_count(parameter: str, value: Any, largest: int = LARGEST) -> int:
         raise refusal(parameter, value, "a whole number") from None
 
     if isinstance(value, bool):
-        warn(parameter, value, f"counts as {count:d}: pass a whole number")
-    elif abs(count) > largest:
-        warn(parameter, value, f"is out of range: pass a number from 0 to {largest}")
+        raise refusal(parameter, value, "a whole number")
+    if abs(count) > largest:
+        raise ValueError(f"{parameter} must be a number from 0 to {largest}")
     return count
 
 
@@ -175,16 +165,16 @@ def as_flags(value: Any) -> int:
         raise refusal("flags", value, "a combination of evbus.Flag") from None
 
     if flags and (value is True or not isinstance(value, int) or abs(flags) > INT_MAX):
-        warn("flags", value, "is read as bits: pass a combination of evbus.Flag, and all data as one argument")
+        raise misuse("flags", value, "is no combination of evbus.Flag: pass all data as one argument")
     return flags
 
 
 def as_switch(parameter: str, value: object) -> bool:
     if isinstance(value, str) and value.lower() in ("no", "off", "false", "0"):
-        warn(parameter, value, "counts as True, like any text: pass True or False")
+        raise refusal(parameter, value, "True or False")
     return bool(value)
 
 
 def check_callable(parameter: str, value: object) -> None:
     if not callable(value):
-        warn(parameter, value, "cannot be called: pass a function")
+        raise refusal(parameter, value, "a function")

@@ -18,8 +18,8 @@ from . import _closing
 from ._answer import SLICE, Answer, Report, as_event, as_events, as_none, as_objects, ask, check_may_wait, patient
 from ._answer import in_handler
 from ._arguments import Name, Seconds, as_flags, as_optional_text, as_switch, as_text, as_timeout, as_timeout_ms
-from ._arguments import as_ttl_ms, check_callable, log, warn
-from ._changes import warn_of_changes
+from ._arguments import as_ttl_ms, check_callable, log, misuse
+from ._changes import check_unchanged
 from ._correlation import correlate
 from ._event import Event, handle_of
 from ._group import Group
@@ -94,7 +94,7 @@ class Bus:
 
         if url is not None:
             if settings.get("redis_url") not in (None, url):
-                warn("redis_url", settings["redis_url"], "is ignored, because url is given too: pass only one")
+                raise misuse("redis_url", settings["redis_url"], "conflicts with url: pass only one of them")
             settings["redis_url"] = url
         values = {key: value for key, value in settings.items() if value is not None}
         self._settings = Settings(values, config_file, env_prefix, password_source)
@@ -263,7 +263,7 @@ class Bus:
         if self._trace_publish is None:
             return send(event.handle)
         with self._trace_publish(event):
-            warn_of_changes(event)
+            check_unchanged(event)
             return send(event.handle)
 
     def _send_waiting(self, event: Event, flags: int, send: Callable[[Any, int], T]) -> T:
@@ -341,7 +341,7 @@ class Bus:
         handle = event.handle
         with self._trace_publish(event) if self._trace_publish else contextlib.nullcontext():
             if self._trace_publish:
-                warn_of_changes(event)
+                check_unchanged(event)
             if (bits & TRY and self._waiters.lines) or not self._try_publish(handle, bits):
                 seconds, type = self._handle.publish_wait, lib.evbus_event_type(handle)
                 await self._waiters.when_room(seconds, type, bits, lambda: self._publish(handle, bits))
@@ -421,9 +421,9 @@ class Bus:
         """Subscribe the function that follows: @bus.on("task.*", group="crew"). See subscribe()."""
         options: Dict[str, Any] = given(locals(), "pattern", "options")
         if callable(pattern):
-            warn("pattern", pattern, 'subscribes nothing: write @bus.on("task.*"), with a pattern')
+            raise misuse("pattern", pattern, 'subscribes nothing: write @bus.on("task.*"), with a pattern')
         if unknown.get("options") is not None:
-            warn("options", unknown.get("options"), "is ignored: pass each option as a keyword argument")
+            raise misuse("options", unknown.get("options"), "has no effect: pass each option as a keyword argument")
 
         def subscribe(handler: H) -> H:
             self.subscribe(pattern, handler, **options)
@@ -695,13 +695,13 @@ def _event(
     correlation: Optional[Name],
 ) -> Event:
     if isinstance(event, Event):
-        warn_of_changes(event)
+        check_unchanged(event)
     elif isinstance(event, (str, Enum)):
         event, data = Event(event, data), None
     else:
         handle_of("event", event, "a string or an Event")  # raises unless it wraps one
     if data is not None:
-        warn("data", data, "is ignored beside an Event: pass it to Event()")
+        raise misuse("data", data, "has no effect beside an Event: pass it to Event()")
 
     if delay is not None or due is not None:
         event._set_delay_or_due(delay, due)

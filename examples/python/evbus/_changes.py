@@ -1,10 +1,10 @@
-"""Warns of changes to an Event that publishing does not send, because the C event holds the content."""
+"""Refuses changes to an Event that publishing would not send, because the C event holds the content."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Dict
 
-from ._arguments import warn
+from ._arguments import misuse
 from ._json import from_json, to_json
 
 if TYPE_CHECKING:
@@ -13,41 +13,33 @@ if TYPE_CHECKING:
 # The arguments of Event() that are no read-only properties, and the record of watch_attrs().
 WATCHED = frozenset(("data", "json", "delay", "due", "cause", "_lent_attrs"))
 
-# A check parses the data again, which costs a relay more than publishing does. A mistake usually shows early.
-_checks_left = 100
-
 
 def watch_attrs(event: Event, attrs: Dict[str, Any]) -> Dict[str, Any]:
     """Remember a copy of the attributes that the program gets: the latest, unless it has changed an earlier one."""
-    if _checks_left > 0 and event._bus is None:
+    if event._bus is None:
         lent, original = event._lent_attrs or ({}, {})
         if lent == original:
             event._lent_attrs = attrs, dict(attrs)
     return attrs
 
 
-def warn_of_changes(event: Event) -> None:
-    global _checks_left
-    if _checks_left <= 0:
-        return
-
+def check_unchanged(event: Event) -> None:
     assigned = vars(event)
     if WATCHED.isdisjoint(assigned):
         return
-    _checks_left -= 1
 
     if "data" in assigned and not _is_sent(event, assigned["data"]):
-        warn("Event.data", assigned["data"], "was changed, which is not sent: create an Event with the new data")
+        raise misuse("Event.data", assigned["data"], "was changed: create an Event with the new data")
 
     is_subclass = type(event).__bases__ != (object,)  # it may have fields of its own with these names
     given = {"json": event.is_json, "delay": event._schedule, "due": event._schedule, "cause": event._cause}
     for name, was_given in given.items():
         if assigned.get(name) is not None and not (was_given or is_subclass):
-            warn(f"Event.{name}", assigned[name], f"was assigned, which is not sent: pass {name}= to Event()")
+            raise misuse(f"Event.{name}", assigned[name], f"was assigned: pass {name}= to Event()")
 
     lent, original = event._lent_attrs or ({}, {})
     if lent != original and not _are_attrs_sent(event, lent, original):
-        warn("Event.attrs", lent, "is a copy, whose changes are not sent: call set_attr()")
+        raise misuse("Event.attrs", lent, "is a copy, and was changed: call set_attr()")
 
 
 def _are_attrs_sent(event: Event, lent: Dict[str, Any], original: Dict[str, Any]) -> bool:
@@ -66,5 +58,5 @@ def _is_sent(event: Event, data: object) -> bool:
             return bool(data == raw)
         sent = from_json(raw.decode())
         return bool(data == sent or from_json(to_json("data", data)) == sent)
-    except Exception:  # the program may have assigned anything, and publishing must not fail for it
+    except Exception:  # the program may have assigned anything
         return False

@@ -12,9 +12,9 @@ from datetime import date, datetime, timedelta, timezone
 from typing import Any, Callable, Dict, Generic, List, Mapping, Optional, Tuple, TypeVar, Union
 
 from ._arguments import Name, Seconds, as_milliseconds, as_optional_text, as_reason, as_redelivery_ms, as_text
-from ._arguments import as_ttl_ms, as_utc, refusal, warn
-from ._changes import warn_of_changes, watch_attrs
-from ._json import as_json_text, from_json, simplified, to_json, warn_of_json_text
+from ._arguments import as_ttl_ms, as_utc, misuse, refusal
+from ._changes import check_unchanged, watch_attrs
+from ._json import as_json_text, from_json, simplified, to_json
 from ._lib import BusHandle, Code, EventHandle, api, error, lib
 
 T = TypeVar("T")
@@ -91,7 +91,7 @@ class Event:
     """An event. Its data is bytes, or anything that JSON knows; `json` is data that is JSON text already.
 
     Data and attributes can also hold dataclasses, pydantic models, dates, times, UUIDs, Decimals and Enums. They are
-    encoded here, so later changes to them are not sent.
+    encoded here, so publishing refuses later changes to the event's `data`.
 
     `cause` is the event that led to this one, and `ttl` the longest wait for Redis in seconds. With `delay` in
     seconds, or `due`, Redis keeps the event and publishes it later.
@@ -136,13 +136,11 @@ class Event:
     ) -> None:
         self.handle = handle = lib.evbus_event_new(type if isinstance(type, str) else as_optional_text("type", type))
         if json is not None and data is not None:
-            warn("data", data, "is given together with json, and only one is sent: pass either")
+            raise misuse("data", data, "conflicts with json: pass only one of them")
         if isinstance(data, (bytes, bytearray, memoryview)):
             content = bytes(data)
             lib.evbus_event_set_bytes(handle, content, len(content))
         elif data is not None or json is not None:
-            if isinstance(data, str) and json is None:
-                warn_of_json_text(data)
             text = to_json("data", data).encode() if json is None else as_json_text("json", json)
             lib.evbus_event_set_json(handle, text, len(text))
 
@@ -189,10 +187,10 @@ class Event:
             self._set_schedule("due", _microseconds("due", due))
 
     def _set_schedule(self, kind: str, value: int) -> None:
+        if self._given_time is not None:
+            raise misuse("time", self._given_time, "conflicts with delay or due: put it into the data or an attribute")
         (lib.evbus_event_set_delay if kind == "delay" else api.evbus_event_set_due_us)(self.handle, value)
         self._schedule = (kind, value)
-        if self._given_time is not None:
-            warn("time", self._given_time, "is ignored with delay or due: put it into the data or an attribute")
 
     @classmethod
     def received(cls, handle: EventHandle, bus: Optional[BusHandle] = None) -> Event:
@@ -217,7 +215,7 @@ class Event:
         envelope = str(api.evbus_event_to_json(self.handle))
         if self._is_published():
             return envelope
-        warn_of_changes(self)
+        check_unchanged(self)
         if self._schedule:
             raise error(Code.EINVAL, "an envelope cannot hold a delay or a due time")
         complete = self.from_json(envelope)  # generates a missing id and time

@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any, Callable, ContextManager, Dict, NamedTuple, Optional, Set, Tuple
 
 from ._answer import this_thread
-from ._arguments import log, warn
+from ._arguments import log, misuse
 from ._callbacks import stoppable
 from ._calls import Call
 from ._connections import Connections
@@ -112,9 +112,9 @@ class Handler(Subscription):
         if options.get("ack", "next") not in ACKS:
             raise error(Code.EINVAL, f'ack must be "next" or "call", not {options["ack"]!r}')
         if options.get("ack") == "explicit":
-            warn("ack", options["ack"], 'lets a handler acknowledge by returning: pass "call" to call ack() yourself')
+            raise misuse("ack", options["ack"], 'cannot be "explicit": pass "call" to call ack() yourself')
         if "batch" in options:
-            warn("batch", options["batch"], "is ignored, because a handler gets one event for each call: remove it")
+            raise misuse("batch", options["batch"], "has no effect, because a handler gets single events: remove it")
 
         options["ack"] = "explicit"
         if self.spec.options.get("key") == "all" and self._in_group and not self._is_pattern:

@@ -10,7 +10,7 @@ from json import JSONDecoder, JSONEncoder
 from typing import Any
 from uuid import UUID
 
-from ._arguments import has_warned, refusal, warn
+from ._arguments import refusal
 
 NATIVE = (str, int, float, dict, list, tuple, type(None))
 ACCEPTED = "JSON's types, dataclasses, pydantic 2 models, dates, times, UUIDs, Decimals and Enums"
@@ -71,18 +71,6 @@ def to_json(parameter: str, value: object) -> str:
         except RecursionError:
             pass  # it also contains itself
     raise failure(f"{parameter}: {message}")
-
-
-def warn_of_json_text(data: str) -> None:
-    """Only objects and arrays count, because "7" and "true" are ordinary strings too."""
-    parameter = "JSON text as data"
-    if not data.startswith(("{", "[")) or has_warned(parameter, data):
-        return
-    try:
-        from_json(data)
-    except (ValueError, RecursionError):
-        return
-    warn(parameter, data, "is encoded again, and arrives as one string: pass the value itself, or Event(json=...)")
 
 
 def as_json_text(parameter: str, value: Any) -> bytes:

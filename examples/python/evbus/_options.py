@@ -11,10 +11,10 @@ from datetime import date, datetime, timedelta
 from enum import Enum
 from numbers import Number
 from pathlib import Path, PurePath
-from typing import Any, Callable, Dict, Literal, Mapping, Optional, Union
+from typing import Any, Callable, Dict, Literal, Mapping, Optional, Union, cast
 
 from . import _servers
-from ._arguments import INT_MAX, as_optional_text, as_path, as_seconds, as_utc, log, warn
+from ._arguments import INT_MAX, as_optional_text, as_path, as_seconds, as_utc, kind_of, log, misuse
 from ._lib import LOG_FN, PASSWORD_FN, BusHandle, Code, Error, api, borrowed_text, error, lib
 from ._messages import in_python_terms
 
@@ -67,7 +67,6 @@ def given(arguments: Mapping[str, Any], *others: str) -> Options:
 
 
 def _converted(name: str, value: Option, takes_any_text: Callable[[str], bool]) -> Option:
-    """A misread name stays as it is, because Redis may hold a group or a checkpoint under it."""
     if isinstance(value, Enum) and _has_default_text(value) and not takes_any_text(name):
         value = value.value
     if isinstance(value, date) and not takes_any_text(name):
@@ -77,7 +76,7 @@ def _converted(name: str, value: Option, takes_any_text: Callable[[str], bool]) 
 
     advice = _misreading(name, value)
     if advice and takes_any_text(name):
-        warn(name, value, advice)
+        raise misuse(name, value, advice)
     return value
 
 
@@ -86,24 +85,28 @@ def _has_default_text(member: Enum) -> bool:
 
 
 def _misreading(name: str, value: object) -> Optional[str]:
-    """What goes wrong if the value is used as a text, with the cure."""
-    if value is True and name in ("durable", "leader"):
-        return None  # the library warns of the name "yes"
-    if isinstance(value, bool):
-        return f'is used as the text "{option_text(value)}": pass a string, or None to leave it out'
-    if isinstance(value, Enum):
-        return (
-            "is used by its name: pass its .value, or str() of it to keep that" if _has_default_text(value) else None
-        )
+    """Why the value is no text, with the remedy. Redis may hold work under the text that earlier versions used."""
     if hasattr(type(value), "get_secret_value"):
-        return "is used in its masked form: pass its get_secret_value()"
-    if isinstance(value, timedelta):
-        return "is used as a text, not as a duration: pass a string"
-    if isinstance(value, Number):
-        return "is used as an event type: pass a string, and a count as limit=" if name == "type" else None
-    if isinstance(value, (bytes, bytearray)) or type(value).__str__ is object.__str__:
-        return "is used as its repr(): pass a string"
-    return None
+        return "would be used in its masked form: pass its get_secret_value()"
+    if isinstance(value, bool):
+        remedy = "a string, or None to leave it out"
+    elif isinstance(value, Enum):
+        if not _has_default_text(value):
+            return None
+        remedy = "its .value"
+    elif isinstance(value, timedelta):
+        remedy = "a string, not a duration"
+    elif isinstance(value, Number):
+        return "is no event type: pass a string, and a count as limit=" if name == "type" else None
+    elif isinstance(value, (bytes, bytearray)) or type(value).__str__ is object.__str__:
+        remedy = "a string"
+    else:
+        return None
+
+    if name not in SHARED and not isinstance(value, (bool, Enum)):  # it may be a secret
+        return f"is no text: pass {remedy}"
+    old = f'Earlier versions used "{option_text(cast(Option, value))}"'
+    return f"is no text: pass {remedy}. {old}: pass that to keep it, or to finish work that waits under this name"
 
 
 def _is_text_setting(name: str) -> bool:
@@ -206,7 +209,7 @@ def _password_callback(source: Callable[[], str]) -> object:
         try:
             text = source()
             if not hasattr(text, "encode"):
-                warn("the result of password_source", text, "is no password: return a string")
+                log.warning("the password source returned %s: return a string", kind_of(text))
                 return -1
             password = text.encode()
             if len(password) >= room or b"\0" in password:

@@ -15,7 +15,7 @@ from ctypes import byref
 from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, MutableMapping, Optional, TypeVar
 
 from ._answer import patient, timed_out
-from ._arguments import Seconds, as_timeout, check_callable, log, warn
+from ._arguments import Seconds, as_timeout, check_callable, log, refusal
 from ._correlation import enter_handler
 from ._event import Event
 from ._inputs import enter_event
@@ -104,7 +104,7 @@ class Events(Subscription):
         if self._explicit:
             refuse_resumable(options)
             if options.get("ack", "next") not in ACKS:
-                warn("ack", options["ack"], 'is ignored: pass "next" or "call"')
+                raise refusal("ack", options["ack"], '"next" or "call"')
             options = {"key": "none", **options, "ack": "explicit"}
         else:  # the events stay in the queue, where they can still be taken after the bus is closed
             room = {key: options.pop(key) for key in ("size", "bytes", "full") if key in options}

@@ -1,7 +1,6 @@
-"""Each argument works as a Python programmer expects, or an error or a warning names it."""
+"""Each argument works as a Python programmer expects, or an error names it."""
 
 import dataclasses
-import logging
 import math
 import unittest
 from collections import UserString
@@ -9,17 +8,14 @@ from contextlib import nullcontext
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
-from logging.handlers import BufferingHandler
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Callable
-from unittest import mock
 from uuid import UUID
 
 import evbus
-from evbus import _arguments
 from evbus.testing import Store
-from support import WithRedis, run, until
+from support import WithRedis, until
 
 Call = Callable[[Any], object]
 Event: Any = evbus.Event  # the tests pass what the annotations forbid
@@ -81,25 +77,6 @@ class Arguments(WithRedis):
         self.here: Any = self.open(log_level="none", close_timeout="30s", redis_ping_timeout="30s")
         self.here.wait(30)
 
-        self.log = BufferingHandler(1000)
-        self.log.addFilter(lambda record: record.module == "_arguments")
-        logging.getLogger("evbus").addHandler(self.log)
-        self.addCleanup(logging.getLogger("evbus").removeHandler, self.log)
-        self.take_warnings()
-
-        checks = mock.patch("evbus._changes._checks_left", 100)  # earlier tests may have used them up
-        checks.start()
-        self.addCleanup(checks.stop)
-
-    def tearDown(self) -> None:
-        self.assertEqual(self.take_warnings(), [])
-
-    def take_warnings(self) -> list[str]:
-        lines = [record.getMessage() for record in self.log.buffer]
-        self.log.flush()
-        _arguments._warned.clear()
-        return lines
-
     def test_usual_values_are_data_attributes_and_replies(self) -> None:
         table: list[tuple[object, object]] = [
             (ID, str(ID)),
@@ -155,14 +132,15 @@ class Arguments(WithRedis):
         for name in ("close_timeout", "request_timeout", "redis_connect_timeout", "redis_ping_timeout"):
             open_with(**{name: timedelta.max})
 
-    def test_a_long_redelivery_is_cut_to_the_maximum(self) -> None:
+    def test_a_redelivery_beyond_the_maximum_is_refused(self) -> None:
         for method in ("nack", "postpone"):
             with self.subTest(method), self.here.events(method, group="crew") as jobs:
                 jobs.wait(30)
                 self.here.publish(method)
-                getattr(jobs.get(30), method)(timedelta(days=50))
-                self.assertIn("24.8 days", *self.take_warnings())
+                redeliver = getattr(jobs.get(30), method)
+                self.assertRaisesRegex(ValueError, "24.8 days", redeliver, timedelta(days=30))
 
+                redeliver(timedelta(days=24, hours=12))
                 wait_ms = until(lambda: self.here.jobs(method).result(30)["jobs"][0]["next_in_ms"], 30)
                 self.assertEqual(timedelta(milliseconds=wait_ms).days, 24)
 
@@ -181,7 +159,7 @@ class Arguments(WithRedis):
         for since, count in ((date(2000, 1, 1), 1), (date(2999, 1, 1), 0), (datetime.min, 1)):
             self.assertEqual(len(bus.history("local", since=since, until=datetime.max).result(30)), count)
 
-    def test_neighbouring_values_work_without_a_warning(self) -> None:
+    def test_neighbouring_values_work(self) -> None:
         self.here.subscribe("a", print, scope=Plain.LOCAL, concurrency=Plain.TWO, size="10", poll=False, echo=True)
         self.here.on("a", options=None)
         open_with(outbox_full=Plain.REJECT, bus_name=Path("shop"), key_prefix=ID, redis_password=7, log_stderr=False)
@@ -196,7 +174,7 @@ class Arguments(WithRedis):
         self.here.publish(read)
         changed.data.append(2)
 
-    def test_attributes_that_are_copied_back_cause_no_warning(self) -> None:
+    def test_attributes_that_are_copied_back_are_accepted(self) -> None:
         event = Event("a")
         carrier = event.attrs
         carrier["trace"] = "1"
@@ -204,7 +182,7 @@ class Arguments(WithRedis):
         event.set_attr("host", "web")
         self.here.publish(event)
 
-    def test_the_fields_of_a_subclass_cause_no_warning(self) -> None:
+    def test_the_fields_of_a_subclass_are_accepted(self) -> None:
         class Invoice(evbus.Event):
             def __init__(self, due: date) -> None:
                 super().__init__("invoice", {"due": due})
@@ -212,11 +190,10 @@ class Arguments(WithRedis):
 
         self.here.publish(Invoice(NOON))
 
-    def test_removing_an_attribute_causes_a_warning(self) -> None:
+    def test_removing_an_attribute_is_refused(self) -> None:
         event = Event("a", attrs={"internal": "1"})
         del event.attrs["internal"]
-        self.here.publish(event)
-        self.assertIn("Event.attrs", *self.take_warnings())
+        self.assertRaisesRegex(TypeError, "^Event.attrs", self.here.publish, event)
 
     def test_an_error_names_the_parameter(self) -> None:
         bus, event = self.here, Event("a")
@@ -256,15 +233,16 @@ class Arguments(WithRedis):
         for name in keywords:
             self.assertRaisesRegex(TypeError, rf"^{name}\b.* set\b", Event, "a", **{name: {1}})
         self.assertRaisesRegex(ValueError, "^delay .*NaN", Event, "a", delay=math.nan)
+        self.assertRaisesRegex(ValueError, "^timeout .*NaN", bus.flush, math.nan)
+        self.assertRaisesRegex(evbus.Error, "wrong unit", Event, "a", due=datetime.fromtimestamp(1_800_000))
 
-    def test_a_misread_value_causes_one_warning(self) -> None:
+    def test_a_value_that_would_be_misread_is_refused(self) -> None:
         bus = self.here
 
         def publish_after(change: Call) -> None:
             event = Event("a", [1])
             change(event)
             bus.publish(event)
-            self.assertEqual((event.raw, event.attrs), (b"[1]", {}))
 
         traced = self.open(trace_publish=lambda event: nullcontext(event.attrs.update(trace="canary")))
         table: list[tuple[str, Callable[[], object]]] = [
@@ -279,23 +257,20 @@ class Arguments(WithRedis):
             ("bus_name (Plain.PAID)", lambda: open_with(bus_name=Plain.PAID)),
             ("key_prefix (False)", lambda: open_with(key_prefix=False)),
             ("redis_url (str)", lambda: open_with(url="", redis_url="canary")),
-            ("password_source (str)", lambda: open_with(password_source="canary")),
-            ("keep_thread_locals (str)", lambda: open_with(keep_thread_locals="false")),
-            ("handler (None)", lambda: bus.subscribe("b", None)),
+            ("password_source must be", lambda: open_with(password_source="canary")),
+            ("keep_thread_locals must be", lambda: open_with(keep_thread_locals="false")),
+            ("handler must be", lambda: bus.subscribe("b", None)),
             ("pattern (function)", lambda: bus.on(publish_after)),
             ("options (dict)", lambda: bus.on("b", options={"group": "canary"})),
             ("ack (str)", lambda: bus.subscribe("b", print, ack="explicit")),
-            ("ack (False)", lambda: bus.events("b", concurrency=2, ack=False)),
+            ("ack must be", lambda: bus.events("b", concurrency=2, ack=False)),
             ("batch (int)", lambda: bus.subscribe("b", print, batch=10)),
-            ("timeout (float)", lambda: bus.flush(math.nan)),
-            ("ttl (True)", lambda: Event("a", ttl=True)),
+            ("ttl must be", lambda: Event("a", ttl=True)),
             ("flags (True)", lambda: bus.publish("a", 1, True)),
-            ("events (True)", lambda: bus.group("b", "no").limit(True)),
+            ("events must be", lambda: bus.group("b", "no").limit(True)),
             ("time (datetime)", lambda: Event("a", time=NOON, delay=1)),
             ("data (str)", lambda: Event("a", "canary", json="1")),
             ("data (str)", lambda: bus.publish(Event("a"), "canary")),
-            ("JSON text as data (str)", lambda: bus.publish("a", '{"id": "canary"}')),
-            ("JSON text as data (str)", lambda: Event("a", "[1, 2]")),
             ("Event.data (list)", lambda: publish_after(lambda event: event.data.append("canary"))),
             ("Event.data (object)", lambda: publish_after(lambda event: setattr(event, "data", object()))),
             ("Event.delay (int)", lambda: publish_after(lambda event: setattr(event, "delay", 5))),
@@ -304,51 +279,28 @@ class Arguments(WithRedis):
         ]
         for start, call in table:
             with self.subTest(start):
-                call()
-                call()
-                (line,) = self.take_warnings()
-                self.assertTrue(line.startswith(start), line)
-                self.assertNotIn("canary", line)
+                with self.assertRaises(TypeError) as raised:
+                    call()
+                message = str(raised.exception)
+                self.assertTrue(message.startswith(start), message)
+                self.assertNotIn("canary", message)
 
-    def test_only_the_first_hundred_candidates_are_checked_for_changes(self) -> None:
-        program = """
-import evbus
-with evbus.Bus("") as bus:
-    for number in range(1, 102):
-        bus.publish(evbus.Event("unread", 0))
-        event = evbus.Event("assigned", 0)
-        event.data = {100: [], 101: {}}.get(number, 0)
-        bus.publish(event)
-"""
-        (line,) = run(program).stderr.splitlines()
-        self.assertIn("Event.data (list) was changed", line)
-
-    def test_true_as_a_name_gets_one_warning(self) -> None:
-        bus: Any = self.open()
-        for option in ("durable", "leader", "group"):
-            with self.subTest(option), self.assertLogs("evbus", "WARNING") as logged:
-                bus.subscribe("a", print, **{option: True}).wait(30)
-                (line,) = until(lambda: [line for line in logged.output if "yes" in line], 30)
-                self.assertIn("pass a string" if option == "group" else "choose a name", line)
+    def test_every_event_is_checked_for_changes(self) -> None:
+        for number in range(200):
+            event = Event("a", number)
+            event.data = number + 1
+            self.assertRaisesRegex(TypeError, "^Event.data", self.here.publish, event)
 
     def test_strings_stay_strings(self) -> None:
         for text in ("", "7", "true", "[info] started", '{"a" is no key}', "[1] and [2]", "[" * 100_000):
             self.assertEqual(Event("a", text).data, text)
         self.assertEqual(Event("a", json='{"id": 7}').data, {"id": 7})
-        self.assertEqual(self.take_warnings(), [])
-
         self.assertEqual(Event("a", '{"id": 7}').data, '{"id": 7}')
-        self.assertEqual(len(self.take_warnings()), 1)
 
-    def test_each_parameter_has_its_own_warning(self) -> None:
-        Event("a", ttl=True, delay=True)
-        self.assertEqual([line.split()[0] for line in self.take_warnings()], ["ttl", "delay"])
-
-    def test_a_misread_name_stays(self) -> None:
-        for group in (False, Names.PAID):
-            self.here.subscribe("a", print, group=group).wait(30)
-        self.assertCountEqual([row["group"] for row in self.here.groups().result(30)], ["no", "Names.PAID"])
-        self.assertEqual(len(self.take_warnings()), 2)
+    def test_the_error_for_a_name_gives_the_old_one(self) -> None:
+        for option in ("durable", "leader", "group", "claim"):
+            for value, old in ((False, "no"), (True, "yes"), (Names.PAID, "Names.PAID"), (b"crew", "b'crew'")):
+                self.assertRaisesRegex(TypeError, f'used "{old}"', self.here.subscribe, "a", print, **{option: value})
 
 
 if __name__ == "__main__":
