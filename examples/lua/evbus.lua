@@ -1,7 +1,7 @@
 --- An event bus for this process and, through Redis, for others: libevbus for LuaJIT.
 -- Functions return nil, a sentence and the name of an EVBUS_ code when they fail. Times are in seconds.
 -- An option, setting or attribute that is cjson.null counts as not given, and so does false as the name of a group,
--- durable subscription, leader or claim. An argument that is ignored or has no text of its own causes one warning.
+-- durable subscription, leader or claim. An argument that cannot have its intended effect raises an error.
 local bit = require("bit")
 local ffi = require("ffi")
 
@@ -203,17 +203,6 @@ local function is_null(value)
     return type(value) == "userdata" and ffi.cast("void *", value) == nil
 end
 
--- Whether a bus was opened with log.stderr, and the warnings that were written.
-local is_logging, logged = false, {}
-
--- A message names a parameter and a kind of value, never the value itself.
-local function warn_once(message)
-    if is_logging and not logged[message] then
-        logged[message] = true
-        io.stderr:write("evbus: ", message, "\n")
-    end
-end
-
 local function kind_of(value)
     if is_null(value) then
         return "null"
@@ -221,6 +210,7 @@ local function kind_of(value)
     return type(value) == "boolean" and tostring(value) or type(value)
 end
 
+-- A message names a parameter and a kind of value, never the value itself.
 local function refuse_argument(name, expected, value)
     error(("%s must be %s, got %s"):format(name, expected, kind_of(value)), 0)
 end
@@ -237,14 +227,14 @@ local function has_own_text(value)
     return type(value) == "string" or type(value) == "number" or has_metamethod(value, "__tostring")
 end
 
-local function warn_unless_text(value, name)
+local function check_text(value, name)
     if not has_own_text(value) then
-        warn_once(("%s: got %s, which is converted with tostring(); pass a string"):format(name, kind_of(value)))
+        refuse_argument(name, "a string", value)
     end
 end
 
 local function text_argument(value, name)
-    warn_unless_text(value, name)
+    check_text(value, name)
     return text(value)
 end
 
@@ -287,9 +277,9 @@ end
 local function redelivery_delay(seconds, name)
     local delay_ms = milliseconds(seconds, name, -1)
     if delay_ms > LONGEST_WAIT_MS then
-        warn_once(name .. " is shortened to 24.8 days; for a longer one, publish an event with the option delay")
+        error(name .. " must be at most 24.8 days; for a longer one, publish an event with the option delay", 0)
     end
-    return at_most(delay_ms, LONGEST_WAIT_MS)
+    return delay_ms
 end
 
 local function json()
@@ -337,6 +327,50 @@ local function encode(value)
     return (cjson.encode(marked):gsub('"' .. marker .. '([^"]*)"', "%1"))
 end
 
+-- A shorter integer is always below 2^53.
+local UNSAFE_DIGITS = 16
+
+local function is_digit_at(encoded, at)
+    local byte = at > 0 and encoded:byte(at) or 0
+    return byte >= 48 and byte <= 57
+end
+
+-- Reads only every sixteenth byte, unless that is a digit.
+local function may_have_unsafe_integer(encoded)
+    for at = UNSAFE_DIGITS, #encoded, UNSAFE_DIGITS do
+        if is_digit_at(encoded, at) then
+            local first, last = at, at
+            while is_digit_at(encoded, first - 1) do
+                first = first - 1
+            end
+            while is_digit_at(encoded, last + 1) do
+                last = last + 1
+            end
+            if last - first + 1 >= UNSAFE_DIGITS and not encoded:find('^[."]', first - 1) then
+                return true
+            end
+        end
+    end
+    return false
+end
+
+local function quote_if_rounded(token)
+    local is_rounded = #token >= UNSAFE_DIGITS and token:find("^%-?%d+$") and digits(tonumber(token)) ~= token
+    return is_rounded and '"' .. token .. '"' or token
+end
+
+-- Decodes JSON. An integer that would print with other digits becomes a string.
+local function decode(encoded)
+    if may_have_unsafe_integer(encoded) then
+        -- Without these escapes, each quote begins or ends a string.
+        encoded = encoded:gsub('\\["\\]', { ['\\"'] = "\\u0022", ["\\\\"] = "\\u005c" })
+        encoded = encoded:gsub('([^"]*)("?[^"]*"?)', function(outside, quoted)
+            return outside:gsub("%-?%d[%d.eE+-]*", quote_if_rounded) .. quoted
+        end)
+    end
+    return json().decode(encoded)
+end
+
 -- The options that take any text besides the names. The library checks a boolean for the others.
 local takes_text = { type = true, id = true, correlation = true }
 
@@ -345,8 +379,11 @@ local function options_of(pairs_given, only, but)
     local options = {}
     for key, value in pairs(pairs_given) do
         if (only == nil or only[key]) and not (but and but[key]) then
-            if type(value) ~= "boolean" or is_name[key] or takes_text[key] then
-                warn_unless_text(value, "the option " .. text(key))
+            if is_name[key] and not has_own_text(value) then -- Redis may hold work under the old name
+                local old = ('a string (earlier versions used the name "%s")'):format(text(value))
+                refuse_argument("the option " .. key, old, value)
+            elseif type(value) ~= "boolean" or takes_text[key] then
+                check_text(value, "the option " .. text(key))
             end
             options[#options + 1] = ("%s='%s'"):format(text(key), text(value):gsub("'", "''"))
         end
@@ -418,7 +455,7 @@ local function set_data(raw, data, options)
         refuse_argument("with the option json or bytes, the data", "a string", data)
     elseif options.bytes then
         if options.json then
-            warn_once("the option json is ignored because bytes is set; set only one of them")
+            error("the options json and bytes conflict; set only one of them", 0)
         end
         return lib.evbus_event_set_bytes(raw, data, #data)
     end
@@ -491,7 +528,7 @@ local function set_attrs(raw, attrs)
     local result = 0
     for name, value in pairs(given(attrs, "attrs")) do
         if type(value) ~= "boolean" then
-            warn_unless_text(value, "a value in attrs")
+            check_text(value, "a value in attrs")
         end
         result = math.min(result, lib.evbus_event_set_attr(raw, text_argument(name, "a key in attrs"), text(value)))
     end
@@ -504,7 +541,7 @@ local function new_event(method, event_type, data, options, input)
     if options.cause and (type(options.cause) ~= "table" or not options.cause.raw) then
         return nil, "cause must be a received event, got " .. kind_of(options.cause), "EINVAL"
     elseif options.timeout and method ~= "request" then
-        warn_once(method .. "() ignores the option timeout; only request() takes it")
+        error(method .. "() takes no option timeout; only request() takes it", 0)
     end
 
     local raw = lib.evbus_event_new(text_argument(event_type, "the event type"))
@@ -521,6 +558,8 @@ local function new_event(method, event_type, data, options, input)
             return failed()
         elseif setters[key] then
             result = setters[key](raw, text_argument(value, key))
+        elseif key == "ttl" and (tonumber(value) or 0) < 0 then -- as 0, it would mean no limit
+            error("ttl must not be negative", 0)
         elseif key == "ttl" then
             result = lib.evbus_event_set_ttl(raw, at_most(milliseconds(value, key), LONGEST_SPAN_MS))
         elseif key == "delay" then
@@ -530,7 +569,7 @@ local function new_event(method, event_type, data, options, input)
         elseif key == "attrs" then
             result = set_attrs(raw, value)
         elseif flags[key] and value and method ~= "publish" then
-            warn_once(("%s() ignores the option %s; only publish() takes it"):format(method, key))
+            error(("%s() takes no option %s; only publish() takes it"):format(method, key), 0)
         elseif flags[key] then
             sum = sum + (value and flags[key] or 0)
         elseif key ~= "json" and key ~= "bytes" and key ~= "timeout" then
@@ -591,7 +630,7 @@ end
 --- The data as a Lua value.
 function fields.data(event)
     if event.is_json then
-        return json().decode(event.text)
+        return decode(event.text)
     end
     return event.text
 end
@@ -618,23 +657,26 @@ end
 
 --- Tells the group that handling the event has failed: it comes again after the delay (nil: the usual one).
 function Event:nack(delay, extra)
-    self.is_finished = true
     if type(extra) == "string" then
-        warn_once("nack() ignores a reason (string); raise an error in a handler, or use reject()")
+        error("nack() takes no reason; raise an error in a handler, or use reject()", 0)
     end
-    return succeeded(lib.evbus_event_nack(self.raw, redelivery_delay(delay, "the delay of nack()")))
+    local delay_ms = redelivery_delay(delay, "the delay of nack()")
+    self.is_finished = true
+    return succeeded(lib.evbus_event_nack(self.raw, delay_ms))
 end
 
 --- Redelivers a group's job after the delay. It has not failed, and this attempt does not count.
 function Event:postpone(delay)
+    local delay_ms = redelivery_delay(delay, "the delay of postpone()")
     self.is_finished = true
-    return succeeded(lib.evbus_event_postpone(self.raw, redelivery_delay(delay, "the delay of postpone()")))
+    return succeeded(lib.evbus_event_postpone(self.raw, delay_ms))
 end
 
 --- Makes a group's event a dead letter without a retry.
 function Event:reject(reason)
+    reason = reason ~= nil and text_argument(reason, "the reason") or nil
     self.is_finished = true
-    return succeeded(lib.evbus_event_reject(self.raw, text_argument(reason, "the reason")))
+    return succeeded(lib.evbus_event_reject(self.raw, reason))
 end
 
 --- Answers a request; the arguments are those of Bus:publish().
@@ -786,18 +828,16 @@ end
 
 -- ---- the bus ----
 
-local is_yes = { yes = true, on = true, ["true"] = true, ["1"] = true }
-
 local function setting_takes_text(name)
     local scratch = ffi.gc(lib.evbus_config_new(), lib.evbus_config_free)
     return lib.evbus_config_set(scratch, name, "text") == 0
 end
 
 -- For settings that the library has accepted, so that their names hold no secret.
-local function warn_of_settings(settings)
+local function check_settings(settings)
     for key, value in pairs(settings) do
         if type(value) ~= "boolean" or setting_takes_text(text(key)) then
-            warn_unless_text(value, "the setting " .. text(key))
+            check_text(value, "the setting " .. text(key))
         end
     end
 end
@@ -824,10 +864,9 @@ function evbus.open(settings, extra)
         return failed()
     end
 
-    is_logging = is_logging or is_yes[ffi.string(lib.evbus_config_get(config, "log.stderr")):lower()]
-    warn_of_settings(settings)
+    check_settings(settings)
     if type(extra) == "table" then
-        warn_once("open() ignores a second argument (table); put all settings, including redis.url, into the first")
+        error("open() takes no second argument; put all settings, including redis.url, into the first", 0)
     end
 
     local publish_wait_ms = setting_ms(config, "publish.wait")
@@ -908,7 +947,7 @@ end
 --- Publishes a request and returns the reply. The options are those of publish(), and timeout.
 function Bus:request(event_type, data, options, extra)
     if type(extra) == "number" then
-        warn_once("request() ignores a fourth argument (number); use the option timeout")
+        error("request() takes no fourth argument; use the option timeout", 0)
     end
     local caller = this_coroutine()
     local input = handled_inputs[caller] or taken_inputs[caller]
@@ -929,7 +968,7 @@ end
 --- Finds past events, the newest first: { type = "task.*", since = "10m", limit = 50 }, see evbus_history(3).
 function Bus:history(query, extra)
     if type(extra) == "number" then
-        warn_once("history() ignores a second argument (number); it has no timeout, and limit belongs in the query")
+        error("history() takes no second argument; it has no timeout, and limit belongs in the query", 0)
     end
     return ask(self, evbus.poll, lib.evbus_queue_history, options_of(given(query, "the query")))
 end
@@ -948,7 +987,7 @@ end
 -- unless outbox.age or outbox.file is set; the events then stay in the outbox.
 function Bus:flush(extra)
     if type(extra) == "number" then
-        warn_once("flush() ignores a timeout (number); it waits for 60 seconds, or as long as outbox.age says")
+        error("flush() takes no timeout; it waits for 60 seconds, or as long as outbox.age says", 0)
     end
     local done, message, code = ask(self, evbus.poll, lib.evbus_queue_flush)
     if not done then
@@ -1008,7 +1047,7 @@ function Bus:subscribe(pattern, options, handler)
     if type(options) == "function" then
         options, handler = handler, options
     elseif handler and type(handler) ~= "function" and not has_metamethod(handler, "__call") then
-        warn_once(("the handler: got %s, so each event fails; pass a function"):format(kind_of(handler)))
+        refuse_argument("the handler", "a function", handler)
     end
     pattern, options = text_argument(pattern, "the pattern"), given(options, "the options", is_name)
 
@@ -1151,7 +1190,7 @@ end
 -- After close(), or the last event that the option limit allows, it fails with ECLOSED.
 function Subscription:next(timeout)
     if self.handler then
-        warn_once("next() and events() ignore the handler (function); call run()")
+        error("next() and events() would not call the handler; call run()", 0)
     end
     local caller, is_spent = this_coroutine(), self.remaining <= 0
     if self.latest[caller] then

@@ -1,19 +1,12 @@
--- Each argument works, is refused by name, or causes one warning.
-local ffi, null = require("ffi"), require("cjson").null
+-- Each argument works, or is refused by name.
+local evbus, ffi, null = require("evbus"), require("ffi"), require("cjson").null
 
 local PATIENCE, MONTH = 30, 30 * 86400
 local secret = { "canary" }
 local named = setmetatable({}, { __tostring = function() return "name" end })
 
 describe("an argument", function()
-    local evbus, bus, log
-
-    -- A new instance of the module has not warned yet.
-    local function load_module()
-        local stderr = { write = function(_, ...) log[#log + 1] = table.concat({ ... }) end }
-        log = {}
-        return setfenv(assert(loadfile("evbus.lua")), setmetatable({ io = { stderr = stderr } }, { __index = _G }))()
-    end
+    local bus
 
     local function open(key, value)
         assert(evbus.open({ ["bus.mode"] = "local-only", [key] = value })):close()
@@ -26,46 +19,36 @@ describe("an argument", function()
     end
 
     before_each(function()
-        evbus = load_module()
         bus = assert(evbus.open({ ["log.level"] = "error" }))
     end)
     after_each(function()
+        evbus.poll = nil
         bus:close(0)
     end)
 
-    for warning, call in pairs({
-        ["the event type: got nil"] = function() assert(bus:publish(nil)) end,
-        ["id: got false"] = function() assert(bus:publish("a", 1, { id = false })) end,
-        ["id: got cdata"] = function() assert(bus:publish("a", 1, { id = ffi.new("int64_t", 7) })) end,
-        ["attrs: got table"] = function() assert(bus:publish("a", 1, { attrs = { canary = secret } })) end,
-        ["publish() ignores the option timeout"] = function() assert(bus:publish("a", 1, { timeout = 1 })) end,
-        ["json is ignored"] = function() assert(bus:publish("a", "1", { json = true, bytes = true })) end,
-        ["request() ignores the option batch"] = function() bus:request("a", 1, { batch = true }) end,
-        ["request() ignores a fourth"] = function() bus:request("a", 1, nil, 5) end,
-        ["the pattern: got nil"] = function() assert(bus:subscribe()) end,
-        ["durable: got true"] = function() bus:subscribe("a", { durable = true }) end,
-        ["the handler: got table"] = function() assert(bus:subscribe("a", nil, secret)) end,
-        ["ignore the handler"] = function() bus:subscribe("a", print):next(0) end,
-        ["type: got false"] = function() bus:history({ type = false }) end,
-        ["history() ignores"] = function() bus:history({}, 5) end,
-        ["flush() ignores"] = function() assert(bus:flush(5)) end,
-        ["the key: got null"] = function() bus:claim(null) end,
-        ["the reason: got table"] = function() received():reject(secret) end,
-        ["nack() ignores a reason"] = function() received():nack(1, "canary") end,
-        ["nack() is shortened"] = function() received():nack(MONTH) end,
-        ["redis.password: got false"] = function() open("redis.password", false) end,
-        ["open() ignores"] = function() assert(evbus.open({}, secret)):close() end,
-    }) do
-        it("warns once: " .. warning, function()
-            call()
-            call()
-            assert.are.equal(1, #log)
-            assert.matches(warning, log[1], 1, true)
-            assert.not_matches("canary", log[1])
-        end)
-    end
-
     for message, call in pairs({
+        ["the event type must be a string, got nil"] = function() assert(bus:publish(nil)) end,
+        ["id must be a string, got false"] = function() assert(bus:publish("a", 1, { id = false })) end,
+        ["id must be a string, got cdata"] = function() assert(bus:publish("a", 1, { id = ffi.new("int64_t", 7) })) end,
+        ["attrs must be a string"] = function() assert(bus:publish("a", 1, { attrs = { canary = secret } })) end,
+        ["publish() takes no option timeout"] = function() assert(bus:publish("a", 1, { timeout = 1 })) end,
+        ["json and bytes conflict"] = function() assert(bus:publish("a", "1", { json = true, bytes = true })) end,
+        ["request() takes no option batch"] = function() bus:request("a", 1, { batch = true }) end,
+        ["request() takes no fourth"] = function() bus:request("a", 1, nil, 5) end,
+        ["the pattern must be a string"] = function() assert(bus:subscribe()) end,
+        ['used the name "true"'] = function() bus:subscribe("a", { durable = true }) end,
+        ["the handler must be a function"] = function() assert(bus:subscribe("a", nil, secret)) end,
+        ["would not call the handler"] = function() bus:subscribe("a", print):next(0) end,
+        ["type must be a string"] = function() bus:history({ type = false }) end,
+        ["history() takes no"] = function() bus:history({}, 5) end,
+        ["flush() takes no"] = function() assert(bus:flush(5)) end,
+        ["the key must be a string, got null"] = function() bus:claim(null) end,
+        ["the reason must be a string"] = function() received():reject(secret) end,
+        ["nack() takes no reason"] = function() received():nack(1, "canary") end,
+        ["nack() must be at most 24.8 days"] = function() received():nack(MONTH) end,
+        ["redis.password must be a string"] = function() open("redis.password", false) end,
+        ["open() takes no"] = function() assert(evbus.open({}, secret)):close() end,
+        ["ttl must not be negative"] = function() bus:publish("a", 1, { ttl = -1 }) end,
         ["the settings must be a table, got number"] = function() evbus.open(6379) end,
         ["the query must be a table, got string"] = function() bus:history("a") end,
         ["the options must be a table, got number"] = function() bus:request("a", 1, 5) end,
@@ -75,6 +58,7 @@ describe("an argument", function()
     }) do
         it("is refused: " .. message, function()
             assert.error_matches(call, message, 1, true)
+            assert.not_matches("canary", select(2, pcall(call)))
         end)
     end
 
@@ -85,21 +69,13 @@ describe("an argument", function()
         assert.matches("ttl%S* %d+:", (select(2, bus:claim("a", math.huge))))
     end)
 
-    it("causes no warning if it works", function()
+    it("is accepted if it works", function()
         assert(bus:publish(named, 1, { id = 7, attrs = { paid = false }, ttl = math.huge, local_only = true }))
         assert(bus:publish("a", 1, { ttl = false, delay = false, cause = false }))
         assert(bus:publish("a", 1, { ttl = "5" }))
         assert.are.equal("ENORESPONDER", select(3, bus:request("a", 1, { timeout = math.huge })))
         open("history.enabled", false)
         assert(bus:close(MONTH))
-        assert.are.same({}, log)
-    end)
-
-    it("causes no warning without a log", function()
-        local quiet = assert(load_module().open({ ["log.stderr"] = false }))
-        assert(quiet:publish(nil))
-        quiet:close()
-        assert.are.same({}, log)
     end)
 
     it("can be a URL", function()
@@ -109,12 +85,14 @@ describe("an argument", function()
         assert(own:close(PATIENCE))
     end)
 
-    it("postpones a job by the longest delay if it is longer", function()
+    it("leaves a job unfinished if its delay is too long", function()
         local own = assert(evbus.open({ ["redis.url"] = "memory://", ["log.level"] = "error" }))
         local jobs = assert(own:subscribe("job", { group = "crew" }))
         assert(own:wait(PATIENCE))
         assert(own:publish("job"))
-        assert(jobs:next(PATIENCE):postpone(MONTH))
+        local job = assert(jobs:next(PATIENCE))
+        assert.error_matches(function() job:postpone(MONTH) end, "at most 24.8 days")
+        assert(job:postpone(24 * 86400))
         assert(own:close(PATIENCE))
     end)
 
@@ -134,5 +112,31 @@ describe("an argument", function()
         events:next(null)
         events:next("5")
         assert.are.same({ "nil", "number" }, timeouts)
+    end)
+end)
+
+describe("an integer in the data", function()
+    local function decoded(encoded)
+        local bus = assert(evbus.open({ ["bus.mode"] = "local-only" }))
+        local events = assert(bus:subscribe("a"))
+        assert(bus:publish("a", encoded, { json = true }))
+        local data = assert(events:next(PATIENCE)).data
+        bus:close(0)
+        return data
+    end
+
+    it("is a string if it would be rounded, wherever it stands", function()
+        for _, id in ipairs({ "9007199254740993", "-1234567890123456789", "18446744073709551615" }) do
+            assert.are.equal(id, decoded(id))
+            for padding = 0, 16 do
+                local encoded = ([=[["\\","\"",%s{"id":%s}]]=]):format((" "):rep(padding), id)
+                assert.are.same({ "\\", '"', { id = id } }, decoded(encoded))
+            end
+        end
+    end)
+
+    it("is unchanged otherwise", function()
+        local encoded = '[9007199254740991,1152921504606846976,9007199254740993.5,":9007199254740993,"]'
+        assert.are.same({ 2 ^ 53 - 1, 2 ^ 60, 2 ^ 53 + 2, ":9007199254740993," }, decoded(encoded))
     end)
 end)
