@@ -48,8 +48,8 @@ struct evbus {
     using milliseconds = std::chrono::milliseconds;
     using time_point =
         std::chrono::time_point<std::chrono::system_clock, std::chrono::microseconds>;
-    using settings = std::map<std::string, std::string>; /* see evbus_config(5) */
-    static constexpr milliseconds forever{-1};
+    using settings = std::map<std::string, std::string>;         /* see evbus_config(5) */
+    static constexpr milliseconds forever = milliseconds::max(); /* a negative timeout has passed */
 
     struct report {             /* see evbus_publish_report(3) */
         int outcome;            /* EVBUS_ACKED, or EVBUS_LOCAL_DONE */
@@ -188,17 +188,18 @@ inline std::optional<std::string_view> evbus::maybe(const char *string)
 
 inline int evbus::in_ms(milliseconds timeout)
 {
-    return static_cast<int>(std::clamp<milliseconds::rep>(timeout.count(), -1, INT_MAX));
+    if (timeout == forever)
+        return -1;
+    return static_cast<int>(std::clamp<milliseconds::rep>(timeout.count(), 0, INT_MAX));
 }
 
 inline int evbus::delay_in_ms(milliseconds delay)
 {
-    static std::atomic_bool has_warned{false};
-    if (delay.count() > INT_MAX && !has_warned.exchange(true))
-        (void)std::fputs("evbus: the delay of nack() or postpone() is shortened to 24.8 days; for "
-                         "a longer one, publish an event with set_delay()\n",
-                         stderr);
-    return in_ms(delay);
+    if (delay.count() > INT_MAX)
+        throw error(EVBUS_EINVAL,
+                    "the delay of nack() or postpone() must be at most 24.8 days; for "
+                    "a longer one, publish an event with set_delay()");
+    return delay.count() < 0 ? -1 : static_cast<int>(delay.count());
 }
 
 inline void evbus::on_log(int level, const char *line, void *user) noexcept
@@ -458,6 +459,8 @@ public:
     /* The reply. The error is EVBUS_ENORESPONDER, EVBUS_EREMOTE or another one of evbus_request(3). */
     event request(const event &question, milliseconds timeout) const
     {
+        if (timeout.count() <= 0)
+            throw error(EVBUS_ETIMEDOUT, "the request was not sent, because no time is left");
         return event(checked(evbus_request(raw(), question.raw(), in_ms(timeout))));
     }
     /* The same without waiting. Not to be waited for on the bus's loop. */
@@ -706,7 +709,7 @@ public:
     {
         return subscription(checked(evbus_queue_subscribe(raw(), pattern, options, 0)));
     }
-    /* Nothing if there was no event in time. Any negative timeout waits for ever. */
+    /* Nothing if there was no event in time. */
     std::optional<event> next(milliseconds timeout = forever) const
     {
         evbus_event *next = nullptr;

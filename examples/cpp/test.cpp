@@ -566,25 +566,32 @@ TEST_CASE("an event takes the system clock's time")
           std::chrono::floor<std::chrono::microseconds>(now));
 }
 
-TEST_CASE("a delay beyond the library's range causes one warning")
+TEST_CASE("a delay beyond the library's range is refused")
 {
-    std::FILE *const log = std::tmpfile();
-    const int original = dup(STDERR_FILENO);
-    REQUIRE(log);
-    const auto bytes_logged_after = [log](std::chrono::hours delay) {
-        error_of([delay] { evbus::event("a").postpone(delay); });
-        return lseek(fileno(log), 0, SEEK_CUR);
+    const auto is_too_long = [](std::chrono::hours delay) {
+        const evbus::error error = error_of([delay] { evbus::event("a").postpone(delay); });
+        return std::string_view(error.what()).find("24.8 days") != std::string_view::npos;
     };
+    CHECK(!is_too_long(24 * 24h));
+    CHECK(is_too_long(25 * 24h));
+}
 
-    dup2(fileno(log), STDERR_FILENO);
-    CHECK(bytes_logged_after(24 * 24h) == 0);
-    const auto warning_bytes = bytes_logged_after(25 * 24h);
-    CHECK(warning_bytes > 0);
-    CHECK(bytes_logged_after(26 * 24h) == warning_bytes);
+TEST_CASE("a deadline that has passed times out")
+{
+    evbus::bus bus(evbus::settings{{"bus.mode", "local-only"}});
+    evbus::queue queue(bus);
+    const auto subscription = queue.subscribe("a");
+    for (const auto left : {-1ms, -250ms}) {
+        CHECK(!queue.next(left));
+        CHECK(error_of([&] { bus.request(evbus::event("a"), left); }).code() == EVBUS_ETIMEDOUT);
+    }
 
-    dup2(original, STDERR_FILENO);
-    close(original);
-    (void)std::fclose(log);
+    std::thread publisher([&bus] {
+        std::this_thread::sleep_for(50ms);
+        bus.publish("a", "1");
+    });
+    CHECK(queue.next(evbus::forever));
+    publisher.join();
 }
 
 TEST_CASE("a delivery report has the outcome and the receivers")

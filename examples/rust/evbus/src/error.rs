@@ -83,6 +83,15 @@ pub(crate) fn ms(timeout: Duration) -> c_int {
     c_int::try_from(long_ms(timeout)).unwrap_or(c_int::MAX)
 }
 
+/// The delay of a redelivery in milliseconds, rounded up.
+pub(crate) fn delay_ms(delay: Duration) -> Result<c_int> {
+    c_int::try_from(long_ms(delay)).map_err(|_| Error {
+        code: sys::EVBUS_EINVAL,
+        text: "the delay must be at most 24.8 days; for a longer one, publish a delayed event"
+            .into(),
+    })
+}
+
 pub(crate) fn long_ms(time: Duration) -> i64 {
     i64::try_from(time.as_nanos().saturating_add(999_999) / 1_000_000).unwrap_or(i64::MAX)
 }

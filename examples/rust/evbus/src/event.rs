@@ -1,5 +1,5 @@
 //! Events: [`Draft`] before they are published, [`Event`] from then on.
-use crate::error::{c, check, long_ms, made, ms, taken, view, Result};
+use crate::error::{c, check, delay_ms, long_ms, made, taken, view, Result};
 use evbus_sys as sys;
 use std::ffi::CString;
 use std::fmt;
@@ -143,12 +143,13 @@ impl Event {
 
     /// Tells the group that it failed: it comes again after the delay, or after the usual one.
     pub fn nack(&self, delay: Option<Duration>) -> Result<()> {
-        check(unsafe { sys::evbus_event_nack(self.raw(), delay.map_or(-1, ms)) }).map(drop)
+        let delay = delay.map_or(Ok(-1), delay_ms)?;
+        check(unsafe { sys::evbus_event_nack(self.raw(), delay) }).map(drop)
     }
 
     /// Redelivers a group's job after the delay. It has not failed, and this attempt does not count.
     pub fn postpone(&self, delay: Duration) -> Result<()> {
-        check(unsafe { sys::evbus_event_postpone(self.raw(), ms(delay)) }).map(drop)
+        check(unsafe { sys::evbus_event_postpone(self.raw(), delay_ms(delay)?) }).map(drop)
     }
 
     /// Makes a group's event a dead letter without a retry.

@@ -215,7 +215,10 @@ fn a_job_can_be_settled_later() -> Result<(), Error> {
     })?;
     sub.wait(LONG)?;
     bus.publish("job", None)?;
-    kept.recv_timeout(LONG).unwrap().nack(Some(Duration::ZERO))?;
+    let (job, month) = (kept.recv_timeout(LONG).unwrap(), Duration::from_secs(30 * 86400));
+    assert_eq!(job.postpone(month).unwrap_err().code(), sys::EVBUS_EINVAL);
+    assert_eq!(job.nack(Some(month)).unwrap_err().code(), sys::EVBUS_EINVAL);
+    job.nack(Some(Duration::ZERO))?;
     let again = kept.recv_timeout(LONG).unwrap();
     assert_eq!(again.attempt(), 2);
     again.ack()?;
