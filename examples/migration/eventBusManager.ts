@@ -145,6 +145,19 @@ export class EventBusManager {
 
   /** Resolves when Redis has the event. In an outage, the event waits in the outbox instead. */
   async publish(event: AppEvent, scope: Scope = {}): Promise<void> {
+    try {
+      await this.#publish(event, scope);
+    } catch (error) {
+      if (!(error instanceof TypeError)) throw error;
+      // The old manager sends whatever JSON makes of a value, such as {} for a Set.
+      console.error(`evbus: ${error.message}`);
+      const { timestamp } = event;
+      const lossy = JSON.parse(JSON.stringify(event));
+      await this.#publish({ ...lossy, timestamp }, scope);
+    }
+  }
+
+  async #publish(event: AppEvent, scope: Scope): Promise<void> {
     const {
       type,
       timestamp = new Date(),

@@ -1,9 +1,7 @@
 // arguments.js - converts a program's names, options and settings for the library; times.js converts its times.
-// A value that is accepted but cannot have the intended effect causes a warning.
+// A value that cannot have the intended effect is refused.
 'use strict';
 const { types } = require('node:util');
-
-/** @typedef {import('./log.js').Warn} Warn */
 
 /** The options of subscriptions and queries that take any text, so that the library cannot refuse a mistake. */
 const NAMES = new Set(['claim', 'correlation', 'durable', 'group', 'id', 'leader', 'type']);
@@ -26,7 +24,9 @@ const typeOf = (value) => Object.prototype.toString.call(value).slice('[object '
  */
 function kindOf(value) {
   const isKeyword = value === undefined || value === null || typeof value === 'boolean';
-  return isKeyword || Number.isNaN(value) ? String(value) : `a value of type ${typeOf(value)}`;
+  return isKeyword || (typeof value === 'number' && !Number.isFinite(value))
+    ? String(value)
+    : `a value of type ${typeOf(value)}`;
 }
 
 /**
@@ -61,19 +61,26 @@ function jsonBytes(name, json) {
   }
 }
 
+/**
+ * The error for an argument that would be ignored or misread.
+ * @param {string} name
+ * @param {unknown} value
+ * @param {string} problemAndRemedy
+ */
+const misuse = (name, value, problemAndRemedy) =>
+  new TypeError(`${name}: ${kindOf(value)} ${problemAndRemedy}`);
+
 /** @param {string} word */
 const isYes = (word) => /^(yes|on|true|1)$/i.test(word);
 
 /**
  * @param {string} name
  * @param {unknown} value
- * @param {Warn} warn
  */
-function toFlag(name, value, warn) {
+function toFlag(name, value) {
   if (!value) return false;
-  const meansTrue = value === true || value === 1 || (typeof value === 'string' && isYes(value));
-  if (!meansTrue) warn(name, value, 'counts as true; pass true or false');
-  return true;
+  if (value === true || value === 1 || (typeof value === 'string' && isYes(value))) return true;
+  throw wrongType(name, 'true or false', value);
 }
 
 /**
@@ -108,10 +115,9 @@ const isCollection = (value) => Array.isArray(value) || types.isSet(value) || ty
  * The options of a call. Those that are null become undefined.
  * @param {Usage} usage
  * @param {any[]} given the options, and all arguments after them
- * @param {Warn} warn
  * @returns {Record<string, any>}
  */
-function toOptions({ name, example, callback }, given, warn) {
+function toOptions({ name, example, callback }, given) {
   if (given.length === 0) return {};
   let options = given[0] || {};
   const extra = given[1];
@@ -119,12 +125,12 @@ function toOptions({ name, example, callback }, given, warn) {
 
   // forEach() and map() add an index and their collection.
   const isCallback = given.length > 1 && isCollection(given.at(-1));
-  const ignore = (/** @type {string} */ parameter, /** @type {unknown} */ value) => {
+  const refuse = (/** @type {string} */ parameter, /** @type {unknown} */ value) => {
     const advice = (typeof value === 'function' && callback) || `pass one plain object, such as ${example}`;
-    warn(parameter, value, `is ignored; ${advice}`);
+    throw misuse(parameter, value, `has no effect; ${advice}`);
   };
-  if (!isCallback && isOpaque(options)) ignore(name, options);
-  if (!isCallback && extra) ignore(`the argument after ${name}`, extra);
+  if (!isCallback && isOpaque(options)) refuse(name, options);
+  if (!isCallback && extra) refuse(`the argument after ${name}`, extra);
 
   for (const key in options) {
     if (options[key] === null && !NULLABLE.has(key)) options = { ...options, [key]: undefined };
@@ -135,16 +141,14 @@ function toOptions({ name, example, callback }, given, warn) {
 /**
  * The settings of new Bus(). A string is the URL of Redis.
  * @param {any} settings
- * @param {Warn} warn
  * @returns {import('./evbus.js').SettingsWithPem | undefined}
  */
-function toSettings(settings, warn) {
+function toSettings(settings) {
   if (!settings) return undefined;
   if (typeof settings === 'string') return { 'redis.url': settings };
 
   const expected = "a URL as a string, or a plain object such as { 'redis.url': url }";
-  if (isSequence(settings)) throw wrongType('the settings', expected, settings);
-  if (isOpaque(settings)) warn('the settings', settings, `is ignored; pass ${expected}`);
+  if (isSequence(settings) || isOpaque(settings)) throw wrongType('the settings', expected, settings);
   return settings;
 }
 
@@ -153,9 +157,8 @@ function toSettings(settings, warn) {
  * @param {string} name
  * @param {unknown} value
  * @param {(name: string) => boolean} takesAnyText
- * @param {Warn} warn
  */
-function toValue(name, value, takesAnyText, warn) {
+function toValue(name, value, takesAnyText) {
   if (typeof value === 'string') return text(name, value);
   if (PEM_SETTINGS.has(name) && types.isUint8Array(value)) {
     // Binary data, such as DER, also reaches the library, whose error message names the setting.
@@ -171,20 +174,23 @@ function toValue(name, value, takesAnyText, warn) {
 
   let word = String(value);
   if (typeof value === 'boolean') word = value ? 'yes' : 'no';
-  if (value === true && (name === 'durable' || name === 'leader')) return word; // the library warns of it
   if ((typeof value === 'boolean' || Number.isNaN(value)) && takesAnyText(name))
-    warn(name, value, `is used as the text "${word}"; pass a string, or undefined for none`);
+    throw misuse(
+      name,
+      value,
+      `is no text; pass a string, or undefined for none. Earlier versions used '${word}': pass that to keep it, ` +
+        'or to finish work that waits under this name',
+    );
   return word;
 }
 
 /**
  * Options in the library's syntax, such as "from='1h' echo='no'".
  * @param {Record<string, unknown>} options
- * @param {Warn} warn
  */
-function toWords(options, warn) {
+function toWords(options) {
   const words = givenEntries(options).map(([name, value]) => {
-    const word = toValue(name, value, () => NAMES.has(name), warn);
+    const word = toValue(name, value, () => NAMES.has(name));
     return `${text('an option', name)}='${word.replaceAll("'", "''")}'`;
   });
   return words.join(' ');
@@ -215,6 +221,7 @@ module.exports = {
   isYes,
   jsonBytes,
   kindOf,
+  misuse,
   text,
   toFlag,
   toOptions,

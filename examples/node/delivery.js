@@ -101,10 +101,6 @@ class Delivery {
     this.#cancellation?.stopWatching();
   }
 
-  get warn() {
-    return this.#deliveries.warn;
-  }
-
   get isJob() {
     return this.#deliveries.isGroup;
   }
@@ -154,7 +150,7 @@ class Delivery {
    */
   reply(type, data, fields) {
     const bus = this.#deliveries.busHandle;
-    sendEvent(type, data, fields, this.warn, (reply) => check(C.evbus_reply(bus, this.#live(), reply)));
+    sendEvent(type, data, fields, (reply) => check(C.evbus_reply(bus, this.#live(), reply)));
     this.isReplied = true;
   }
 
@@ -196,7 +192,6 @@ class Deliveries {
     onEmpty,
   ) {
     this.#bus = new WeakRef(host.bus);
-    this.warn = host.warn;
     this.isManual = isManual;
     this.isReliable = isReliable;
     this.isRetried = isRetried;

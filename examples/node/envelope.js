@@ -1,10 +1,10 @@
 // envelope.js - events as the JSON of evbus_protocol(7), and publishing them again.
 'use strict';
 const { givenEntries, jsonBytes } = require('./arguments.js');
-const { checkChanges, Event, readEvents } = require('./event.js');
-const { warnOnStderr } = require('./log.js');
+const { checkChanges, Event, hasType, readEvents } = require('./event.js');
+const { RawJson } = require('./json.js');
 const { C, check, takeText } = require('./native.js');
-const { causeIds, RawJson, RECORDED_CAUSE, sendEvent, toFields } = require('./outgoing.js');
+const { causeIds, RECORDED_CAUSE, sendEvent, toFields } = require('./outgoing.js');
 const { isGiven } = require('./times.js');
 
 const OPTIONS = {
@@ -29,25 +29,24 @@ function fromText(text) {
 /**
  * The type, data and options for the arguments (type, data, options) or (event, options).
  * @param {any[]} parts
- * @param {import('./log.js').Warn} warn
  * @returns {[string, unknown, import('./evbus.js').PublishOptions]}
  */
-function toParts(parts, warn) {
+function toParts(parts) {
   const event = parts[0];
   if (!(event instanceof Event))
-    return [event, parts[1], parts.length > 2 ? toFields(OPTIONS, parts.slice(2), warn) : {}];
+    return [event, parts[1], parts.length > 2 ? toFields(OPTIONS, parts.slice(2)) : {}];
 
-  checkChanges(event, warn);
+  checkChanges(event);
   const { type, bytes, isJson, id, version, source, correlation, time, ttl, typedAttributes } = event;
-  // From their text, because decoding rounds large numbers.
+  // From their text, because decoding turns large integers into strings.
   const attributes = Object.fromEntries(
     Object.entries(event.attributes).map(([name, text]) => [
       name,
-      typedAttributes[name] === text ? text : fromText(text),
+      typedAttributes[name] === text && !hasType(event, name) ? text : fromText(text),
     ]),
   );
   const fields = { id, version, source: source || undefined, correlation, time, ttl, attributes };
-  const given = Object.fromEntries(givenEntries(toFields(OPTIONS, parts.slice(1), warn)));
+  const given = Object.fromEntries(givenEntries(toFields(OPTIONS, parts.slice(1))));
   if (given.cause) {
     // A new cause replaces the flow in which the event was received.
     const { traceparent, tracestate } = given.cause.attributes;
@@ -82,11 +81,11 @@ const format = (event) => takeText(C.evbus_event_to_json(event));
 
 /** @param {unknown[]} parts */
 function toEnvelope(...parts) {
-  const [type, data, fields] = toParts(parts, warnOnStderr);
+  const [type, data, fields] = toParts(parts);
   if (isGiven(fields.delay) || isGiven(fields.due))
     throw new TypeError('an envelope cannot hold delay or due: pass them to publish()');
   if (data instanceof RawJson) JSON.parse(data.bytes.toString()); // the library checks it only when publishing
-  const draft = sendEvent(type, data, fields, warnOnStderr, format, fields.cause && causeIds(fields.cause));
+  const draft = sendEvent(type, data, fields, format, fields.cause && causeIds(fields.cause));
   return parse(draft, format); // parsing generates a missing id and time
 }
 

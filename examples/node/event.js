@@ -1,6 +1,8 @@
 // event.js - received events. They are plain values, copied from the library a batch at a time.
 'use strict';
 const { inspect, types } = require('node:util');
+const { misuse } = require('./arguments.js');
+const { fromJson } = require('./json.js');
 const { C, ENOENT, EvbusError } = require('./native.js');
 const { toFields } = require('./outgoing.js');
 const { limitDelay, looksLikeDuration, toMs, toRequiredMs } = require('./times.js');
@@ -18,7 +20,7 @@ const origins = /** @type {const} */ (['local', 'redis', 'replay']);
  * @param {string[]} names of those whose text is JSON
  */
 function withTypes(attributes, names) {
-  return { ...attributes, ...Object.fromEntries(names.map((name) => [name, JSON.parse(attributes[name])])) };
+  return { ...attributes, ...Object.fromEntries(names.map((name) => [name, fromJson(attributes[name])])) };
 }
 
 /** Up to this length, decoding JSON data costs about as much as putting it off. */
@@ -32,14 +34,14 @@ const SMALL = 1024;
  */
 function decode(event, json) {
   try {
-    if (json.length <= SMALL) return void (event.data = JSON.parse(json.toString()));
+    if (json.length <= SMALL) return void (event.data = fromJson(json.toString()));
   } catch {
     // The getter reports it.
   }
   /** @type {{ value: unknown } | undefined} */
   let known;
   Object.defineProperty(event, 'data', {
-    get: () => (known ??= { value: JSON.parse(json.toString()) }).value,
+    get: () => (known ??= { value: fromJson(json.toString()) }).value,
     set(value) {
       known = { value };
     },
@@ -55,23 +57,20 @@ function decode(event, json) {
 function matchesJson(value, json) {
   try {
     const encoded = JSON.stringify(value);
-    return encoded === json || encoded === JSON.stringify(JSON.parse(json));
+    return encoded === json || encoded === JSON.stringify(fromJson(json));
   } catch {
     return false;
   }
 }
 
-/** Comparing an event with its received JSON costs more than publishing it, so only the first events are compared. */
-let comparisonsLeft = 100;
-
 /** The delivery of an event that came from a subscription. @type {(event: unknown) => Delivery | undefined} */
 let deliveryOf;
 
-/**
- * Warns of the program's changes to an event that publishing does not send.
- * @type {(event: Event, warn: import('./log.js').Warn) => void}
- */
+/** Throws if the program has made changes that publishing would not send. @type {(event: Event) => void} */
 let checkChanges;
+
+/** Whether an attribute was received as JSON. @type {(event: Event, name: string) => boolean} */
+let hasType;
 
 /** @implements {Api} */
 class Event {
@@ -81,11 +80,14 @@ class Event {
   #receivedBytes;
   /** Only if some have a type; otherwise `typedAttributes` is the same object as `attributes`. */
   #receivedAttributes;
+  /** @type {string[] | undefined} */
+  #typedNames;
   #isDataUnused;
 
   static {
     deliveryOf = (event) => (event instanceof Event && #delivery in event ? event.#delivery : undefined);
-    checkChanges = (event, warn) => #delivery in event && event.#checkChanges(warn);
+    checkChanges = (event) => #delivery in event && event.#checkChanges();
+    hasType = (event, name) => #delivery in event && event.#typedNames?.includes(name) === true;
   }
 
   /**
@@ -129,36 +131,22 @@ class Event {
     this.data = bytes;
     if (bytes && isJson) this.#isDataUnused = decode(this, bytes);
     this.#receivedBytes = bytes;
+    this.#typedNames = fields.typed;
     if (fields.typed) this.#receivedAttributes = { ...this.attributes };
   }
 
-  /** @param {import('./log.js').Warn} warn */
-  #checkChanges(warn) {
-    if (comparisonsLeft > 0) this.#compare(warn);
+  #checkChanges() {
     for (const name of ['cause', 'delay', 'due']) {
       if (name in this)
-        warn(`event.${name}`, Reflect.get(this, name), `is not sent; pass the option ${name}`);
+        throw misuse(`event.${name}`, Reflect.get(this, name), `cannot be sent; pass the option ${name}`);
     }
-  }
 
-  /** @param {import('./log.js').Warn} warn */
-  #compare(warn) {
     const { bytes } = this;
     const mayDiffer = bytes === this.#receivedBytes && !this.#isDataUnused?.() && this.data !== bytes;
-    if (mayDiffer || this.#receivedAttributes) comparisonsLeft--;
-
     if (mayDiffer && !(bytes && this.isJson && matchesJson(this.data, bytes.toString())))
-      warn(
-        'event.data',
-        this.data,
-        'was changed, but the received data is sent; pass the type and the data instead of the event',
-      );
+      throw new TypeError('event.data: it was changed; pass the type and the data instead of the event');
     if (this.#hasUnsentAttributes())
-      warn(
-        'event.typedAttributes',
-        this.typedAttributes,
-        'was changed, but is not sent; pass the option attributes',
-      );
+      throw new TypeError('event.typedAttributes: they were changed; pass the option attributes instead');
   }
 
   #hasUnsentAttributes() {
@@ -198,7 +186,7 @@ class Event {
   /** @type {Api['fail']} */
   fail(reason, delay) {
     const delivery = this.#inFlight();
-    const ms = limitDelay(toMs('the delay', delay, delivery.warn) ?? -1, delivery.warn);
+    const ms = limitDelay(toMs('the delay', delay) ?? -1);
     delivery.complete(C.evbus_event_fail, ms, reason === undefined ? null : toReason(reason));
   }
 
@@ -211,7 +199,7 @@ class Event {
   return(...extra) {
     const delivery = this.#inFlight();
     if (looksLikeDuration(extra[0]))
-      delivery.warn('the argument of return()', extra[0], 'is ignored; call postpone() for a delay');
+      throw misuse('the argument of return()', extra[0], 'has no effect; call postpone() for a delay');
     delivery.complete(C.evbus_event_return);
     delivery.isReturned = true;
   }
@@ -219,13 +207,13 @@ class Event {
   /** @param {import('./evbus.js').Duration} delay */
   postpone(delay) {
     const delivery = this.#inFlight();
-    delivery.postpone(limitDelay(toRequiredMs('the delay', delay, delivery.warn), delivery.warn));
+    delivery.postpone(limitDelay(toRequiredMs('the delay', delay)));
   }
 
   /** @type {Api['reply']} */
   reply(data, ...options) {
     const delivery = this.#inFlight();
-    delivery.reply(this.type, data, toFields(REPLY_OPTIONS, options, delivery.warn));
+    delivery.reply(this.type, data, toFields(REPLY_OPTIONS, options));
   }
 
   /** @type {Api['refuse']} */
@@ -293,4 +281,4 @@ function readEvents(handles, count, deliveries) {
   });
 }
 
-module.exports = { checkChanges, deliveryOf, Event, letterHandle, readEvents, toReason };
+module.exports = { checkChanges, deliveryOf, Event, hasType, letterHandle, readEvents, toReason };

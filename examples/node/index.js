@@ -7,6 +7,7 @@ const {
   checkHandler,
   checkSignal,
   givenEntries,
+  misuse,
   text,
   toFlag,
   toOptions,
@@ -19,12 +20,13 @@ const { correlated, currentCorrelation, withCorrelation } = require('./correlati
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
 const { deliveryOf, Event, letterHandle, readEvents } = require('./event.js');
 const { currentInput } = require('./inputs.js');
+const { RawJson } = require('./json.js');
 const { ERROR, toLog, toWarn } = require('./log.js');
 const { reword } = require('./messages.js');
 const { C, check, ECLOSED, EvbusError, takeText, waitFor } = require('./native.js');
 const { openBus } = require('./open.js');
 const { withIdentity } = require('./options.js');
-const { causeIds, RawJson, sendEvent, toFields } = require('./outgoing.js');
+const { causeIds, sendEvent, toFields } = require('./outgoing.js');
 const { buses } = require('./owned.js');
 const { Waiters } = require('./room.js');
 const { realBuses } = require('./servers.js');
@@ -43,7 +45,6 @@ const REPORT_TIMEOUT = 64;
 const version = C.evbus_version();
 
 /** @typedef {import('./evbus.js').Bus} Api */
-/** @typedef {import('./log.js').Warn} Warn */
 
 const BUS_OPTIONS = { name: 'the options of new Bus()', example: '{ env: true }' };
 const HANDLER_OPTIONS = { name: 'the options of a handler', example: "{ group: 'mail' }" };
@@ -59,16 +60,13 @@ const REQUEST_OPTIONS = {
   callback: 'await the reply',
 };
 
-/**
- * @param {import('./evbus.js').PublishOptions} options
- * @param {Warn} warn
- */
-function splitFlags({ localOnly, redisOnly, noHistory, batch, ...fields }, warn) {
+/** @param {import('./evbus.js').PublishOptions} options */
+function splitFlags({ localOnly, redisOnly, noHistory, batch, ...fields }) {
   let flags = NO_WAIT;
-  if (toFlag('localOnly', localOnly, warn)) flags |= 1;
-  if (toFlag('redisOnly', redisOnly, warn)) flags |= 2;
-  if (toFlag('noHistory', noHistory, warn)) flags |= 4;
-  if (toFlag('batch', batch, warn)) flags |= 8;
+  if (toFlag('localOnly', localOnly)) flags |= 1;
+  if (toFlag('redisOnly', redisOnly)) flags |= 2;
+  if (toFlag('noHistory', noHistory)) flags |= 4;
+  if (toFlag('batch', batch)) flags |= 8;
   return { flags, fields };
 }
 
@@ -124,17 +122,13 @@ class Bus {
    * @param {unknown[]} options
    */
   constructor(settingsOrUrl, ...options) {
-    /** They wait until the logger and the log level are known. @type {Array<Parameters<Warn>>} */
-    const warnings = [];
-    /** @type {Warn} */
-    const warnLater = (...warning) => warnings.push(warning);
-    const settings = toSettings(settingsOrUrl, warnLater);
-    const { env, file, logger, tracer, ...unknown } = toOptions(BUS_OPTIONS, options, warnLater);
+    const settings = toSettings(settingsOrUrl);
+    const { env, file, logger, tracer, ...unknown } = toOptions(BUS_OPTIONS, options);
     for (const [name] of givenEntries(unknown)) throw new TypeError(`there is no option "${name}"`);
-    checkTracer(tracer, warnLater);
+    checkTracer(tracer);
     const log = toLog(logger);
 
-    const opened = openBus(settings, { env, file }, warnLater);
+    const opened = openBus(settings, { env, file });
     const { handle, dump, queueSize, inherits, logsToStderr, logsWarnings, publishWaitMs } = opened;
     try {
       this.#answers = withCorrelation(undefined, () => new Answers(handle));
@@ -152,7 +146,6 @@ class Bus {
       bus: this,
       subscriptions: this.#subscriptions,
       log,
-      warn: this.#warn,
       queueSize,
       inherits,
       isClosing: false,
@@ -160,8 +153,6 @@ class Bus {
     atExit.set(this, { handle, answers: this.#answers, subscriptions: this.#subscriptions, log });
     if (opened.server !== undefined) realBuses.set(this, opened.server);
     if (logger !== undefined || !logsToStderr) this.#answers.logTo(log, logger === null);
-
-    for (const warning of warnings) this.#warn(...warning);
   }
 
   get handle() {
@@ -171,12 +162,12 @@ class Bus {
 
   /** @param {unknown[]} parts */
   publish(...parts) {
-    this.#publish(toParts(parts, this.#warn), 0, (_, attempt) => attempt());
+    this.#publish(toParts(parts), 0, (_, attempt) => attempt());
   }
 
   /** @param {unknown[]} parts */
   async publishWaiting(...parts) {
-    const [type, data, all] = toParts(parts, this.#warn);
+    const [type, data, all] = toParts(parts);
     const { signal, ...options } = /** @type {import('./evbus.js').WaitingOptions} */ (all);
     checkSignal(signal);
     signal?.throwIfAborted();
@@ -192,7 +183,7 @@ class Bus {
    * @param {(call: { event: bigint, type: string, flags: number }, attempt: () => void) => T} run
    */
   #publish([type, data, options], moreFlags, run) {
-    const { flags, fields } = splitFlags(options, this.#warn);
+    const { flags, fields } = splitFlags(options);
     const exemption = currentInput()?.isJob || deliveryOf(fields.cause)?.isJob ? FOLLOW_UP : 0;
     return this.#send(type, data, fields, (event) => {
       const call = { event, type, flags: flags | moreFlags | exemption };
@@ -202,10 +193,10 @@ class Bus {
 
   /** @param {unknown[]} parts */
   async publishConfirmed(...parts) {
-    const [type, data, all] = toParts(parts, this.#warn);
+    const [type, data, all] = toParts(parts);
     const { signal, ...options } = /** @type {import('./evbus.js').ConfirmOptions} */ (all);
     checkSignal(signal);
-    const { flags: given, fields } = splitFlags(options, this.#warn);
+    const { flags: given, fields } = splitFlags(options);
     const flags = given | TRY;
     return this.#send(type, data, fields, (event) => {
       const parameters = [event, flags | CONFIRM | REPORT_TIMEOUT];
@@ -216,11 +207,11 @@ class Bus {
 
   /** @type {Api['request']} */
   async request(type, data, ...given) {
-    const { signal, timeout, ...fields } = toFields(REQUEST_OPTIONS, given, this.#warn);
+    const { signal, timeout, ...fields } = toFields(REQUEST_OPTIONS, given);
     checkSignal(signal);
     signal?.throwIfAborted();
 
-    const ms = toMs('timeout', timeout, this.#warn, DAY);
+    const ms = toMs('timeout', timeout, DAY);
     const options = ms === undefined ? '' : `timeout=${ms}ms`;
     return this.#send(type, data, fields, async (event) => {
       const [reply] = await this.#answers.ask('evbus_queue_request', [event, options], eventsOf, signal);
@@ -230,7 +221,7 @@ class Bus {
 
   /** @type {Api['subscribe']} */
   subscribe(pattern, ...options) {
-    return this.#subscribe(pattern, toOptions(LOOP_OPTIONS, options, this.#warn));
+    return this.#subscribe(pattern, toOptions(LOOP_OPTIONS, options));
   }
 
   /** @type {Api['on']} */
@@ -242,7 +233,7 @@ class Bus {
         pattern,
         'names an event type, not the connection; await connected() for that',
       );
-    const all = withIdentity(toOptions(HANDLER_OPTIONS, options, this.#warn), handler);
+    const all = withIdentity(toOptions(HANDLER_OPTIONS, options), handler);
     return this.#subscribe(pattern, all, {
       handle: traceHandler(this.#tracer, (event) => handler(event)),
       onError: (error, event) => this.#reportFailure(error, event),
@@ -252,9 +243,9 @@ class Bus {
   /** @type {Api['respond']} */
   respond(pattern, handler, ...given) {
     checkHandler(pattern, handler);
-    const options = toOptions(HANDLER_OPTIONS, given, this.#warn);
+    const options = toOptions(HANDLER_OPTIONS, given);
     if ((options.ack ?? 'auto') !== 'auto')
-      this.#warn('ack', options.ack, 'is ignored by respond(); use on() and event.reply()');
+      throw misuse('ack', options.ack, 'has no effect on respond(); use on() and event.reply()');
 
     /** @type {import('./subscription.js').Handler['handle']} */
     const reply = async (request, delivery) => {
@@ -281,10 +272,10 @@ class Bus {
   /** @param {unknown[]} extra */
   async flush(...extra) {
     if (looksLikeDuration(extra[0]))
-      this.#warn(
+      throw misuse(
         'the argument of flush()',
         extra[0],
-        'is ignored; for a time limit, call publishConfirmed() with a signal',
+        'has no effect; for a time limit, call publishConfirmed() with a signal',
       );
     await this.#answers.ask('evbus_queue_flush', [], () => undefined);
   }
@@ -296,13 +287,13 @@ class Bus {
 
   /** @type {Api['claim']} */
   async claim(key, ttl) {
-    const ms = toMs('ttl', ttl, this.#warn) ?? 0;
+    const ms = toMs('ttl', ttl) ?? 0;
     return this.#answers.ask('evbus_queue_claim', [text('the key', key), ms], isDone);
   }
 
   /** @type {Api['renew']} */
   async renew(key, ttl) {
-    const ms = toMs('ttl', ttl, this.#warn) ?? 0;
+    const ms = toMs('ttl', ttl) ?? 0;
     return this.#answers.ask('evbus_queue_renew', [text('the key', key), ms], isDone);
   }
 
@@ -381,13 +372,13 @@ class Bus {
 
   /** @type {Api['services']} */
   async services(wait) {
-    const ms = toMs('wait', wait, this.#warn, LONGEST) ?? -1;
+    const ms = toMs('wait', wait, LONGEST) ?? -1;
     return this.#answers.ask('evbus_queue_services_json', [ms], jsonOf);
   }
 
   /** @type {Api['connected']} */
   async connected(timeout) {
-    const ms = toTimeout('the timeout of connected()', timeout, this.#warn, Infinity);
+    const ms = toTimeout('the timeout of connected()', timeout, Infinity);
     await waitFor(() => C.evbus_wait_connected(this.handle, 0), ms);
   }
 
@@ -442,7 +433,12 @@ class Bus {
 
   /** @type {Api['close']} */
   close(timeout) {
-    const ms = toTimeout('the timeout of close()', timeout, this.#warn);
+    let ms;
+    try {
+      ms = toTimeout('the timeout of close()', timeout);
+    } catch (error) {
+      return this.close().then(() => Promise.reject(error)); // the events must still be sent
+    }
     this.#host.isClosing = true;
     this.#closing ??= closeBus(this.handle, this.#answers, this.#subscriptions, ms).finally(() =>
       this.#free(),
@@ -477,7 +473,7 @@ class Bus {
       return send(event);
     };
     return tracePublish(this.#tracer, type, correlated(fields), (traced) =>
-      sendEvent(type, data, traced, this.#warn, tied, ids),
+      sendEvent(type, data, traced, tied, ids),
     );
   }
 
@@ -493,7 +489,7 @@ class Bus {
 
   /** @param {unknown[]} given the query, and all arguments after it */
   #toQuery(given) {
-    return toWords(toOptions(QUERY, given, this.#warn), this.#warn);
+    return toWords(toOptions(QUERY, given));
   }
 
   /**

@@ -53,7 +53,4 @@ function toWarn(logger) {
   };
 }
 
-/** For calls that belong to no bus. */
-const warnOnStderr = toWarn(undefined);
-
-module.exports = { ERROR, toLog, toWarn, WARNING, warnOnStderr };
+module.exports = { ERROR, toLog, toWarn, WARNING };

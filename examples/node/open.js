@@ -2,7 +2,7 @@
 'use strict';
 const { readFileSync, statSync } = require('node:fs');
 const { isMainThread } = require('node:worker_threads');
-const { givenEntries, isYes, text, toValue } = require('./arguments.js');
+const { givenEntries, isYes, text, toValue, wrongType } = require('./arguments.js');
 const { C, check, takeText } = require('./native.js');
 const { buses } = require('./owned.js');
 const { checkOpening, realServer } = require('./servers.js');
@@ -48,12 +48,10 @@ function environment() {
 /**
  * @param {import('./evbus.js').SettingsWithPem | undefined} settings
  * @param {Pick<import('./evbus.js').BusOptions, 'env' | 'file'>} sources
- * @param {import('./log.js').Warn} warn
  */
-function openBus(settings, { env = settings ? undefined : true, file }, warn) {
-  if (env === null || env === '')
-    warn('env', env, 'counts as false, so the environment is ignored; pass true or false');
-  if (env === 'false') warn('env', env, 'is a prefix, so the environment is read; pass true or false');
+function openBus(settings, { env = settings ? undefined : true, file }) {
+  if (env === null || env === '') throw wrongType('env', 'true, false or a prefix', env);
+  if (env === 'false') throw new TypeError("env must be false, not the string 'false'");
 
   const config = check(C.evbus_config_new());
   try {
@@ -64,7 +62,7 @@ function openBus(settings, { env = settings ? undefined : true, file }, warn) {
       check(C.evbus_config_load_vars(config, prefix, environment()));
     }
     for (const [key, value] of givenEntries(settings))
-      check(C.evbus_config_set(config, text('a setting', key), toValue(key, value, takesAnyText, warn)));
+      check(C.evbus_config_set(config, text('a setting', key), toValue(key, value, takesAnyText)));
     if (env === undefined) {
       if (!isMainThread) check(C.evbus_config_inherit_env(config, null));
       check(C.evbus_config_inherit_env(config, environment()));

@@ -1,7 +1,7 @@
 // options.js - translates the options of a subscription for the library.
 'use strict';
 const { inspect } = require('node:util');
-const { toWords } = require('./arguments.js');
+const { misuse, toWords, wrongType } = require('./arguments.js');
 const { BATCH } = require('./queue.js');
 const { LONGEST, parseDuration, toInterval } = require('./times.js');
 
@@ -16,7 +16,7 @@ const ROOMY = 1000;
  * @param {boolean} hasHandler
  * @param {import('./subscription.js').Host} host
  */
-function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { queueSize, warn }) {
+function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { queueSize }) {
   if (ack !== 'auto' && ack !== 'manual')
     throw new TypeError(`ack must be 'auto' or 'manual', not ${inspect(ack)}`);
   if (concurrency !== undefined && !(concurrency >= 1))
@@ -26,12 +26,12 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { qu
     throw new TypeError('resumable is not supported: use durable or from');
 
   const { batch: givenBatch } = /** @type {{ batch?: unknown }} */ (options);
-  if (givenBatch) warn('batch', givenBatch, 'is ignored by a subscription; pass it to publish()');
-  if (typeof concurrency === 'boolean') warn('concurrency', concurrency, 'counts as 1; pass a number');
+  if (givenBatch) throw misuse('batch', givenBatch, 'has no effect on a subscription; pass it to publish()');
+  if (typeof concurrency === 'boolean') throw wrongType('concurrency', 'a number', concurrency);
   concurrency &&= Number(concurrency);
-  const timeout = toInterval('timeout', options.timeout, warn, LONGEST);
-  const stall = toInterval('stall', options.stall, warn);
-  const poll = toInterval('poll', options.poll, warn);
+  const timeout = toInterval('timeout', options.timeout, LONGEST);
+  const stall = toInterval('stall', options.stall);
+  const poll = toInterval('poll', options.poll);
 
   const has = (/** @type {Array<keyof typeof options>} */ ...names) =>
     names.some((name) => options[name] !== undefined);
@@ -48,7 +48,7 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { qu
 
   return {
     // The concurrency comes first, so that an error does not blame the size that was derived from it.
-    words: toWords({ concurrency, ...options, timeout, stall, poll, key, ack: 'explicit', batch }, warn),
+    words: toWords({ concurrency, ...options, timeout, stall, poll, key, ack: 'explicit', batch }),
     concurrency,
     batch,
     limit: Number(options.limit ?? Infinity),

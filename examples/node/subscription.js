@@ -33,7 +33,6 @@ const { toTimeout } = require('./times.js');
  * @property {boolean} inherits the setting correlation.inherit
  * @property {boolean} isClosing
  * @property {(level: number, line: string) => void} log
- * @property {import('./log.js').Warn} warn
  */
 /**
  * @typedef {object} Handler
@@ -127,7 +126,7 @@ class Subscription {
 
   /** @type {Api['ready']} */
   async ready(timeout) {
-    const ms = toTimeout('the timeout of ready()', timeout, this.#host.warn, Infinity);
+    const ms = toTimeout('the timeout of ready()', timeout, Infinity);
     await waitFor(() => {
       if (this.handle === null) throw new EvbusError(ECLOSED, 'the subscription has ended');
       return C.evbus_sub_wait(this.handle, 0);

@@ -6,7 +6,6 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { inspect, promisify } = require('node:util');
 const { givenEntries, isOpaque, text, toFlag, wrongType } = require('./arguments.js');
 const { library } = require('./library.js');
-const { warnOnStderr } = require('./log.js');
 const { check, ETIMEDOUT, EvbusError } = require('./native.js');
 const { addStore, calls, stores } = require('./servers.js');
 const { toRequiredMs } = require('./times.js');
@@ -93,7 +92,7 @@ class TestStore {
     if (!Number.isFinite(Number(ms)))
       throw new RangeError(`the time must be a number of milliseconds, not ${inspect(ms)}`);
 
-    let left = toRequiredMs('the time', ms, warnOnStderr);
+    let left = toRequiredMs('the time', ms);
     const wait = left > 0 ? giveGrace : awaitCompleted;
     let ended;
     const clears = this.#clears;
@@ -112,13 +111,9 @@ class TestStore {
   outage(options) {
     const { silent, ...unknown } = Object(options);
     if (options && (isOpaque(options) || givenEntries(unknown).length > 0))
-      warnOnStderr(
-        'the options of outage()',
-        options,
-        'has no effect beyond the option silent; pass { silent: true } or nothing',
-      );
+      throw wrongType('the options of outage()', '{ silent: true } or nothing', options);
 
-    check(setState(this.url, toFlag('silent', silent, warnOnStderr) ? SILENT : AWAY));
+    check(setState(this.url, toFlag('silent', silent) ? SILENT : AWAY));
   }
 
   restore() {
@@ -127,7 +122,7 @@ class TestStore {
 
   /** @type {Api['delay']} */
   delay(ms) {
-    check(delay(this.url, toRequiredMs('the delay', ms, warnOnStderr)));
+    check(delay(this.url, toRequiredMs('the delay', ms)));
   }
 
   /** @type {Api['loseAnswers']} */
@@ -135,7 +130,7 @@ class TestStore {
     if (typeof count !== 'number' && typeof count !== 'bigint')
       throw wrongType('the count', 'a number', count);
     if (!Number.isInteger(Number(count)) || count >= 2 ** 31)
-      warnOnStderr('the count', count, 'is truncated; pass a whole number below 2 ** 31');
+      throw new RangeError('the count must be a whole number below 2 ** 31');
 
     check(loseAnswers(this.url, count));
   }

@@ -2,8 +2,7 @@
 'use strict';
 const { constants } = require('node:os');
 const { inspect, types } = require('node:util');
-
-/** @typedef {import('./log.js').Warn} Warn */
+const { wrongType } = require('./arguments.js');
 
 /** The longest time that the library's `int` parameters and Node's timers accept, in milliseconds. */
 const LONGEST = 2 ** 31 - 1;
@@ -71,15 +70,14 @@ function parseDuration(value) {
  * A duration in milliseconds, or undefined if none is given.
  * @param {string} name
  * @param {unknown} value
- * @param {Warn} warn
  * @param {number} [most] replaces a longer duration
  */
-function toMs(name, value, warn, most = Number.MAX_SAFE_INTEGER) {
+function toMs(name, value, most = Number.MAX_SAFE_INTEGER) {
   if (!isGiven(value)) return undefined;
 
   const ms = parseDuration(value);
   if (Number.isNaN(ms)) throw new RangeError(`${name} must be ${DURATION}, not ${inspect(value)}`);
-  if (isCoerced(value)) warn(name, value, `is converted with Number(); pass ${DURATION}`);
+  if (isCoerced(value)) throw wrongType(name, DURATION, value);
   return clamp(ms, most);
 }
 
@@ -87,76 +85,59 @@ function toMs(name, value, warn, most = Number.MAX_SAFE_INTEGER) {
  * A duration that has no default.
  * @param {string} name
  * @param {unknown} value
- * @param {Warn} warn
  */
-function toRequiredMs(name, value, warn) {
-  if (value === undefined) throw new RangeError(`${name} must be ${DURATION}, not undefined`);
-  if (!isGiven(value)) warn(name, value, 'counts as 0; pass a number of milliseconds');
-  return toMs(name, value, warn) ?? 0;
+function toRequiredMs(name, value) {
+  const ms = toMs(name, value);
+  if (ms === undefined) throw new RangeError(`${name} must be ${DURATION}, not ${inspect(value)}`);
+  return ms;
 }
 
 /**
- * Limits the delay of a redelivery.
+ * The delay of a redelivery.
  * @param {number} ms
- * @param {Warn} warn
  */
-function limitDelay(ms, warn) {
+function limitDelay(ms) {
   if (ms > LONGEST)
-    warn(
-      'the delay',
-      ms,
-      'is shortened to the maximum of 24.8 days; publish a new event with the option delay',
-    );
+    throw new RangeError('the delay must be at most 24.8 days; publish a new event with the option delay');
   return clamp(ms, LONGEST);
 }
 
 /**
- * The timeout of a call that accepts any value.
+ * The timeout of a call that may be a listener. A negative one has passed.
  * @param {string} name
  * @param {unknown} value
- * @param {Warn} warn
- * @param {number} [fallback] replaces a value that is no duration
+ * @param {number} [fallback] replaces the argument of a listener
  */
-function toTimeout(name, value, warn, fallback = DEFAULT_TIMEOUT) {
-  if (isGiven(value) && Number.isNaN(parseDuration(value))) {
-    // A listener receives the name of a signal, or an Event.
-    const isFromProcessOn = typeof value === 'string' && Object.hasOwn(constants.signals, value);
-    if (!isFromProcessOn && !(value instanceof globalThis.Event))
-      warn(name, value, `is ignored; pass ${DURATION}`);
-    return fallback;
-  }
-
-  const ms = toMs(name, value, warn) ?? DEFAULT_TIMEOUT;
-  if (ms === -1) warn(name, value, 'is negative, so the call does not wait; pass Infinity for no limit');
-  return Math.max(ms, -LONGEST);
+function toTimeout(name, value, fallback = DEFAULT_TIMEOUT) {
+  const isSignalName = typeof value === 'string' && Object.hasOwn(constants.signals, value);
+  if (isSignalName || value instanceof globalThis.Event) return fallback;
+  if (isGiven(value) && Number.isNaN(parseDuration(value))) throw wrongType(name, DURATION, value);
+  return Math.max(toMs(name, value) ?? DEFAULT_TIMEOUT, -LONGEST);
 }
 
 /**
  * A duration as the value of a subscription's option. The library judges all other values.
  * @param {string} name
  * @param {unknown} value
- * @param {Warn} warn
  * @param {number} [most] replaces a longer duration
  */
-function toInterval(name, value, warn, most) {
+function toInterval(name, value, most) {
   if (!isGiven(value) || value === false) return undefined;
 
   const isWord = typeof value === 'string' && Number.isNaN(parseDuration(value));
-  return isWord || isCoerced(value) || types.isDate(value) ? value : `${toMs(name, value, warn, most)}ms`;
+  return isWord || isCoerced(value) || types.isDate(value) ? value : `${toMs(name, value, most)}ms`;
 }
 
 /**
  * A point in time, in microseconds.
  * @param {string} name
  * @param {unknown} time
- * @param {Warn} warn
  */
-function toMicroseconds(name, time, warn) {
+function toMicroseconds(name, time) {
   const ms = toNumber(time);
-  if (!Number.isFinite(ms)) throw new RangeError(`${name} must be ${TIME}, not ${inspect(time)}`);
-  if (isCoerced(time)) warn(name, time, `is converted with Number(); pass ${TIME}`);
-  if (Math.abs(ms) > LATEST) warn(name, time, `is out of range; pass ${TIME}`);
-  return BigInt(Math.round(clamp(ms, LATEST) * 1000));
+  if (!(Math.abs(ms) <= LATEST)) throw new RangeError(`${name} must be ${TIME}, not ${inspect(time)}`);
+  if (isCoerced(time)) throw wrongType(name, TIME, time);
+  return BigInt(Math.round(ms * 1000));
 }
 
 /**

@@ -1,17 +1,14 @@
 // tracing.js - calls the program's tracer around publishing and around handlers.
 'use strict';
-const { givenEntries, isOpaque } = require('./arguments.js');
+const { givenEntries, isOpaque, misuse } = require('./arguments.js');
 
 /** @typedef {import('./evbus.js').Tracer} Tracer */
 
-/**
- * @param {Tracer | undefined} tracer
- * @param {import('./log.js').Warn} warn
- */
-function checkTracer(tracer, warn) {
+/** @param {Tracer | undefined} tracer */
+function checkTracer(tracer) {
   if (!tracer || typeof tracer.publish === 'function' || typeof tracer.handle === 'function') return;
   if (isOpaque(tracer) || givenEntries({ ...tracer }).length > 0)
-    warn('tracer', tracer, 'traces nothing; pass an object with the method publish() or handle()');
+    throw misuse('tracer', tracer, 'traces nothing; pass an object with the method publish() or handle()');
 }
 
 /**

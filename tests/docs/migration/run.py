@@ -332,6 +332,15 @@ class Programs(unittest.TestCase):
         script.expect("evbus: .*outbox")
         script.expect("all resolved")
 
+    def test_manager_logs_a_value_that_json_empties(self) -> None:
+        code = """
+            await manager.subscribe('a', ({ metadata }) => console.log(JSON.stringify(metadata)));
+            await manager.publish({ type: 'a', metadata: { id: 7, tags: new Set([1]) } });
+        """
+        program = self.script(code)
+        program.expect("JSON cannot express a value of type Set at .tags")
+        program.expect('{"id":7,"tags":{}}')
+
     def test_task_updates_log_a_lack_of_room(self) -> None:
         code = f"""if True:
             import runpy, evbus

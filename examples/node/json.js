@@ -1,0 +1,132 @@
+// json.js - encodes and decodes JSON without changing a value on the way.
+'use strict';
+const { types } = require('node:util');
+const { jsonBytes, kindOf, typeOf } = require('./arguments.js');
+
+/** A shorter integer is always below 2^53. */
+const UNSAFE_DIGITS = 16;
+
+const STRINGS_AND_NUMBERS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+
+class RawJson {
+  /** @param {string | Uint8Array} json */
+  constructor(json) {
+    this.bytes = jsonBytes('the argument of RawJson', json);
+  }
+}
+
+/**
+ * @param {string} text
+ * @param {number} at
+ */
+function isDigitAt(text, at) {
+  const code = at >= 0 && at < text.length ? text.charCodeAt(at) : 0;
+  return code >= 48 && code <= 57;
+}
+
+/**
+ * Reads only every sixteenth character, unless that is a digit.
+ * @param {string} json
+ */
+function mayHaveUnsafeInteger(json) {
+  for (let end = UNSAFE_DIGITS - 1; end < json.length; end += UNSAFE_DIGITS) {
+    if (!isDigitAt(json, end)) continue;
+
+    let start = end;
+    while (isDigitAt(json, start - 1)) start--;
+    while (isDigitAt(json, end)) end++;
+    if (end - start >= UNSAFE_DIGITS && json[start - 1] !== '.' && json[start - 1] !== '"') return true;
+  }
+  return false;
+}
+
+/** @param {string} token */
+const quoteIfRounded = (token) =>
+  /^-?\d{16,}$/.test(token) && String(Number(token)) !== token ? `"${token}"` : token;
+
+/**
+ * JSON.parse(), except that an integer that would print with other digits becomes a string.
+ * @param {string} json
+ */
+const fromJson = (json) =>
+  JSON.parse(mayHaveUnsafeInteger(json) ? json.replace(STRINGS_AND_NUMBERS, quoteIfRounded) : json);
+
+/**
+ * The remedy if JSON.stringify() drops the content of an instance of a class.
+ * @param {any} value
+ */
+function remedyFor(value) {
+  if (value instanceof RawJson) return 'pass it as the whole value';
+  if (typeof value.then === 'function') return 'await it first';
+  if (value instanceof Error || types.isNativeError(value))
+    return Object.keys(value).includes('message') ? undefined : 'pass { message: error.message }';
+
+  const isEmptied =
+    typeOf(value) !== 'Object' &&
+    !types.isTypedArray(value) &&
+    !types.isBoxedPrimitive(value) &&
+    (types.isSet(value) || types.isMap(value) || Object.keys(value).length === 0);
+  return isEmptied ? 'convert it to a plain object, an array or a string' : undefined;
+}
+
+/** @typedef {{ value: unknown, remedy: string, path: string }} Loss */
+
+/**
+ * The first value whose content JSON.stringify() drops. A replacer function would make encoding several times slower.
+ * @param {any} value has no cycle
+ * @param {string | number} key
+ * @returns {Loss | undefined}
+ */
+function findLoss(value, key) {
+  if (typeof value === 'object' && typeof value?.toJSON === 'function') {
+    if (types.isDate(value))
+      return Number.isNaN(value.getTime()) ? { value, remedy: 'pass a valid Date', path: '' } : undefined;
+    if (types.isTypedArray(value)) return undefined;
+    value = value.toJSON(String(key));
+  }
+  if (typeof value === 'number' && !Number.isFinite(value))
+    return { value, remedy: 'pass a finite number, or null', path: '' };
+  if (typeof value !== 'object' || value === null) return undefined;
+
+  if (Array.isArray(value)) {
+    for (let index = 0; index < value.length; index++) {
+      const loss = isPlainValue(value[index]) ? undefined : findLoss(value[index], index);
+      if (loss) return { ...loss, path: `[${index}]${loss.path}` };
+    }
+    return undefined;
+  }
+
+  if (Object.getPrototypeOf(value) !== Object.prototype) {
+    const remedy = remedyFor(value);
+    if (remedy) return { value, remedy, path: '' };
+    if (types.isTypedArray(value)) return undefined;
+  }
+  for (const name in value) {
+    const member = value[name];
+    const loss = isPlainValue(member) || !Object.hasOwn(value, name) ? undefined : findLoss(member, name);
+    if (loss) return { ...loss, path: `.${name}${loss.path}` };
+  }
+  return undefined;
+}
+
+/** @param {unknown} value */
+const isPlainValue = (value) =>
+  typeof value === 'number' ? Number.isFinite(value) : typeof value !== 'object';
+
+/**
+ * JSON.stringify(), except that it throws for a value whose content would be lost, at any depth.
+ * @param {string} name of the value in an error message
+ * @param {unknown} value
+ */
+function toJson(name, value) {
+  const json = JSON.stringify(value);
+  if (json === undefined)
+    throw new TypeError(`${name} must be converted: JSON cannot express ${kindOf(value)}`);
+
+  const loss = findLoss(value, '');
+  if (!loss) return json;
+  const place = loss.path && ` at ${loss.path}`;
+  throw new TypeError(`${name}: JSON cannot express ${kindOf(loss.value)}${place}; ${loss.remedy}`);
+}
+
+module.exports = { fromJson, RawJson, toJson };
