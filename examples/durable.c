@@ -7,7 +7,7 @@
  *   evbus pub order.paid '{"id":7}'
  *
  * Redis stores one checkpoint for each durable name, so give every projection its own name, and a
- * new one if you delete its data. It can be down for as long as the history lasts (history.ttl).
+ * new one if you delete its data. It can be down for seven days, unless history.ttl is set.
  */
 #include <err.h>
 #include <errno.h>

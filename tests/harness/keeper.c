@@ -208,7 +208,7 @@ static void fence(struct keeper *keeper, FILE *out, char **word)
 {
     int at = keeper->end - 1;
     fprintf(out, "*8\r\n:%d\r\n",
-            scripted_publish(keeper->server, word[3], word[4], strlen(word[4])));
+            scripted_publish(keeper->server, word[4], word[5], strlen(word[5])));
     put_word(out, "%d.5", keeper->epoch);
     put_word(out, "%ld-%d", keeper->last_ms, keeper->last);
     if (at >= keeper->first)
@@ -345,7 +345,7 @@ static void run(struct keeper *keeper, FILE *out, int script, char **word, int c
     if (script == KEEPER_APPEND)
         append(keeper, out, word + 3, count - 3);
     else if (script == KEEPER_CURSOR)
-        cursor(keeper, out, word + 4);
+        cursor(keeper, out, word + 7);
     else if (script == KEEPER_LEASE)
         lease(keeper, out, word + 4, count - 4);
     else if (script == KEEPER_FENCE)
@@ -362,10 +362,11 @@ static char *on_eval(char **word, int count, void *user)
     size_t length;
     if (keys >= 1 && strstr(word[2 + keys], "later:")) /* publish_due.lua: no event is scheduled */
         return strdup("*6\r\n:-1\r\n:0\r\n:0\r\n$0\r\n\r\n$0\r\n\r\n*0\r\n");
-    if (keys == 1) /* record_drops.lua, save_start.lua */
+    bool is_hold = keys == 3 && strstr(word[3], "history:");
+    if (keys == 1 || is_hold) /* record_drops.lua, save_start.lua, save_hold.lua */
         return strdup(":1\r\n");
     FILE *out = open_memstream(&reply, &length);
-    ck_assert(out && keys >= 2 && keys != 4);
+    ck_assert(out && keys >= 2);
     int script = strstr(word[3], "leader:")    ? KEEPER_LEASE
                  : strstr(word[3], "durable:") ? KEEPER_CURSOR
                  : keys > 4                    ? KEEPER_APPEND

@@ -17,7 +17,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { CLIENTS_MOST = 16, TOPICS_MOST = 64, SCRIPTS_MOST = 64, WORDS_MOST = 16, INPUT = 1 << 20 };
+enum { CLIENTS_MOST = 16, TOPICS_MOST = 64, SCRIPTS_MOST = 64, WORDS_MOST = 32, INPUT = 1 << 20 };
 
 struct client {
     int fd;      /* -1: free */

@@ -10,6 +10,7 @@
 
 enum { HISTORY_TTL = HOUR, HISTORY_EVENTS = 1000000 };
 enum { HISTORY_SMALL_EVENTS = 480000, HISTORY_LARGE_EVENTS = 12000 };
+enum { SPARED_TTL = 7 * DAY, SPARED_LARGE_EVENTS = 4 * HISTORY_LARGE_EVENTS };
 enum { QUEUE_EVENTS = 100000, QUEUE_SMALL_EVENTS = 80000, QUEUE_BYTES = 64 * MIB };
 enum { FAST_HANDLER_US = 300 };
 
@@ -105,6 +106,54 @@ START_TEST(misses_a_million_events)
 }
 END_TEST
 
+static void start_durable(const char *url)
+{
+    subscriber = open_bus(url, NULL);
+    must_subscribe(subscriber, "price.*", "durable=prices", tally_handle, &tally);
+}
+
+static void stop_durable_and_open_source(const char *url)
+{
+    start_durable(url);
+    must_close(subscriber);
+    source.bus = open_bus(url, NULL);
+    expect_connected(source.bus, SOON);
+}
+
+static void expect_durable_to_catch_up(const char *url)
+{
+    start_durable(url);
+    tally_expect(&tally, source.count);
+    bus_end(source.bus);
+    bus_end(subscriber);
+}
+
+/* In simulated time. */
+START_TEST(durable_is_stopped_for_a_week)
+{
+    evbus_test *redis = evbus_test_start();
+    ck_assert_ptr_nonnull(redis);
+    stop_durable_and_open_source(evbus_test_url(redis));
+    for (int hour = 0; hour < NEAR(SPARED_TTL) / HOUR; hour++) {
+        source_publish_flushed(&source, 50);
+        must(evbus_test_advance(redis, HOUR) == 0);
+    }
+    expect_durable_to_catch_up(evbus_test_url(redis));
+    evbus_test_stop(redis);
+}
+END_TEST
+
+START_TEST(durable_misses_four_histories)
+{
+    source.bytes = LARGE;
+    server = server_start(NULL);
+    stop_durable_and_open_source(server->url);
+    source_publish_flushed(&source, NEAR(SPARED_LARGE_EVENTS));
+    expect_durable_to_catch_up(server->url);
+    server_free(server);
+}
+END_TEST
+
 /* Redis closes the connection at its output limit, and the recovery needs over a minute. The
  * subscriber connects directly: behind a link, this burst does not reach recovery.max.time. */
 static void receive_burst(bool holds_loop)
@@ -189,6 +238,8 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, misses_a_full_history, CASE_SECONDS);
     suite_add(suite, NULL, misses_a_history_of_large_events, CASE_SECONDS);
     suite_add(suite, NULL, misses_a_million_events, CASE_SECONDS);
+    suite_add(suite, NULL, durable_is_stopped_for_a_week, CASE_SECONDS);
+    suite_add(suite, NULL, durable_misses_four_histories, CASE_SECONDS);
     suite_add(suite, NULL, burst_outruns_the_handler, CASE_SECONDS);
     suite_add(suite, NULL, burst_precedes_the_handler, CASE_SECONDS);
     suite_add(suite, NULL, burst_outruns_a_slow_link, CASE_SECONDS);

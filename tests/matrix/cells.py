@@ -24,7 +24,6 @@ PRODUCTION = production_settings()
 # Its settings, one decision at a time.
 CHECKLIST = {name: {key: PRODUCTION[key] for key in keys.split()} for name, keys in {
     "outbox-file": "outbox.file",
-    "small-history": "history.max.bytes",
     "acl": "redis.username redis.password",
     "key-prefix": "key.prefix",
     "replicas": "publish.replicas",
@@ -42,6 +41,7 @@ SETTINGS: dict[str, dict[str, str]] = {
     # What only log messages recommend.
     "large-outbox": {"outbox.events": "1000000", "outbox.bytes": "128MiB"},
     "large-queue": {"queue.size": "200000", "queue.bytes": "128MiB"},
+    "small-history": {"history.max.bytes": "64MiB"},
     "long-lease": {"lease.ttl": "30s"},
     "checklist": PRODUCTION,
 }

@@ -28,9 +28,12 @@ bool evb_holder_ask(struct evb_admin *call, const char *kind, const char *name, 
     struct evb_redis *redis = &call->part->redis;
     struct evb_args args = {0};
     evb_holder_add_key(call, kind, name, &args);
-    if (strcmp(mode, "delete") == 0)
-        EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_CHECKPOINTS));
     EVB_WORDS(&args.values, mode);
+    if (strcmp(mode, "delete") == 0) {
+        EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_CHECKPOINTS),
+                  evb_redis_key(redis, EVB_KEY_STATE));
+        evb_words_printf(&args.values, "%s %s", kind, name);
+    }
     return evb_redis_run(redis, EVB_SCRIPT_HOLDER, &args, evb_admin_reply, call);
 }
 

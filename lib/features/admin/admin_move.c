@@ -68,6 +68,7 @@ static bool ask(struct evb_admin *base)
     }
 
     evb_holder_add_key(base, call->kind, call->name, &args);
+    EVB_WORDS(&args.keys, evb_redis_key(&base->part->redis, EVB_KEY_CHECKPOINTS));
     EVB_WORDS(&args.values, call->pattern, call->from, call->to,
               evb_redis_stream(&call->history->redis)->facts.epoch);
     return evb_redis_run(&base->part->redis, EVB_SCRIPT_MOVE, &args, evb_admin_reply, base);

@@ -235,13 +235,13 @@ static void report_skipped(struct evb_claim_sub *claims, int64_t from_ms, int64_
     evb_recover_gap(sub->keeper, &gap);
 }
 
-/* With an adopted history.ttl, the history has events whose claims may have expired. They are
- * skipped as if the last barrier had trimmed them. Loop only. */
+/* The history can have events whose claims may have expired, if it spares them or history.ttl is
+ * adopted. They are skipped as if the last barrier had trimmed them. Loop only. */
 static bool skip_if_outdated(struct evb_claim_sub *claims, const evbus_event *event)
 {
     const struct evb_stream *stream = evb_redis_stream(&claims->part->redis);
     int64_t ms = (int64_t)event->position.ms, oldest_ms = stream->facts.server_ms - claims->keep_ms;
-    if (ms >= oldest_ms || !evb_retention_is_adopted(&stream->retention, EVB_LIMIT_AGE))
+    if (ms >= oldest_ms)
         return false;
     report_skipped(claims, ms, oldest_ms);
     pass(claims->sub, evb_seen_key(event));

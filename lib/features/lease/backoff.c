@@ -94,7 +94,9 @@ static void warn_of_long_schedule(const struct evb_retrier *retrier)
 {
     const struct evb_retry_plan *plan = &retrier->plan;
     struct evbus *bus = retrier->sub->keeper;
-    int64_t left_ms = evb_config_number(bus->config, EVB_CFG_HISTORY_TTL);
+    int64_t left_ms = evb_config_is_set(bus->config, EVB_CFG_HISTORY_TTL)
+                          ? evb_config_number(bus->config, EVB_CFG_HISTORY_TTL)
+                          : EVB_HOLD_MS;
     int retry = 0;
     if (plan->most == INT64_MAX || plan->delay_ms == 0 ||
         retrier->sub->source != EVB_SOURCE_HISTORY)

@@ -17,6 +17,7 @@
 #include "event/match.h"
 #include "features/features.h"
 #include "features/lease/hand_over.h"
+#include "features/lease/hold.h"
 #include "features/lease/lease.h"
 #include "features/lease/name_lease.h"
 #include "features/replay/replay.h"
@@ -45,6 +46,7 @@ struct evb_durable {
     evbus_sub *sub;                /* borrowed: it owns this */
     struct evb_partition *part;    /* borrowed: of its types */
     char *key, *owner;             /* owned */
+    const char *name;              /* the end of `key` */
     struct evb_progress *progress; /* borrowed: paused while the lease may be another bus's */
 
     /* loop only */
@@ -397,6 +399,9 @@ static void ask(struct evb_durable *durable, bool leave)
               durable->sub->entry->pattern);
     EVB_WORDS(&args.values, bus_of(durable)->source, durable->inherits ? "inherit" : "");
     durable->inherits = false;
+    evb_hold_add_keys(redis, &args.keys);
+    evb_words_printf(&args.values, "durable %s", durable->name);
+    EVB_WORDS(&args.values, evb_hold_extension(redis));
     if (durable->state == EVB_DURABLE_OPEN)
         enter(durable, EVB_DURABLE_ASKED, NULL);
     if (durable->asked == 0)
@@ -540,6 +545,7 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
     if (!durable->key || !durable->owner ||
         evb_timer_init(&durable->timer, &bus->loop, on_timer, durable) != 0)
         return evb_fail_memory(); /* the subscription frees it */
+    durable->name = durable->key + strlen(durable->key) - strlen(name);
     durable->timer.kind = EVB_TIMER_RENEWAL;
     evb_hand_over_limit_claims(sub);
     /* Claims, and queues without ack=explicit, report what is handled themselves. */

@@ -15,6 +15,7 @@
 #include "base/json_write.h"
 #include "bus/subscribe.h"
 #include "features/lease/hand_over.h"
+#include "features/lease/hold.h"
 #include "features/lease/lease.h"
 #include "features/poll.h"
 #include "features/replay/replay.h"
@@ -31,6 +32,7 @@
 #define EVB_ATTR_FENCE "evbus.fence" /* in the attributes of each event that a leader handles */
 
 enum { OWN_MOST = 100000 }; /* own events remembered, if as many may wait for Redis */
+enum { HOLD_EVERY_MS = 500 };
 enum role {
     ROLE_OPEN,
     ROLE_BEGINS, /* it leads, and Redis does not know yet where it begins */
@@ -63,6 +65,7 @@ struct evb_leader {
     struct evb_lease_member member;
     struct evb_lease *candidate; /* owned, until it joins */
     bool placed;                 /* Redis has a checkpoint, or needs none */
+    int64_t next_hold_ms;        /* monotonic: no hold is saved before this */
     int64_t takeover_us; /* Unix time for a takeover poll that is not decided yet; 0: none */
 
     struct evb_decision decision; /* good: it is known who leads */
@@ -327,6 +330,27 @@ static bool reads(const struct evb_leader *leader)
     return leader->progress && evb_redis_has_history(&leader->part->redis);
 }
 
+/* Copies the saved checkpoint to the history, which may be in another slot. */
+static void save_hold(struct evb_leader *leader, struct evb_position at)
+{
+    const struct evb_lease_member *member = &leader->member;
+    char position[EVB_POSITION_TEXT];
+    int64_t now_ms = evb_clock_mono_ms();
+    if (now_ms < leader->next_hold_ms || !evb_partition_is_ready(leader->part) || !reads(leader))
+        return;
+
+    struct evb_buf name = {0};
+    evb_buf_printf(&name, "leader %s\n%s", atomic_load(&leader->lease)->name,
+                   member->sub->entry->pattern);
+    if (member->number > 1)
+        evb_buf_printf(&name, " %d", member->number);
+    evb_position_write(at, position);
+    struct evb_hold hold = {.name = name.data, .position = position};
+    if (!name.failed && evb_hold_save(&leader->part->redis, &hold, evb_redis_ignore, NULL))
+        leader->next_hold_ms = now_ms + HOLD_EVERY_MS;
+    evb_buf_fini(&name);
+}
+
 /* `text`: the checkpoint in Redis, as "position epoch"; NULL: Redis was not asked. */
 static void lead(struct evb_leader *leader, const char *text)
 {
@@ -337,6 +361,8 @@ static void lead(struct evb_leader *leader, const char *text)
         end_term(leader);
     if (text)
         leader->placed = known || !reads(leader);
+    if (known)
+        save_hold(leader, saved.at);
     take_own(leader, false);
     enter(leader, leader->placed ? ROLE_LEADS : ROLE_BEGINS);
     if (!leader->progress)

@@ -12,7 +12,7 @@ static const struct {
 } losses[] = {
     [EVB_LOSS_NONE] = {"none", "nothing is lost"},
     [EVB_LOSS_TRIMMED] = {"trimmed", "the history does not reach back that far (history.ttl, "
-                                     "history.max.events, history.max.bytes)"},
+                                     "history.max.events, history.max.bytes, maxmemory)"},
     [EVB_LOSS_EVICTED] = {"evicted",
                           "the whole history was evicted or deleted (maxmemory-policy, DEL)"},
     [EVB_LOSS_FLUSHED] = {"flushed", "Redis lost the history (maxmemory-policy evicted its keys, "

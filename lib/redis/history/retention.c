@@ -51,6 +51,7 @@ void evb_retention_init(struct evb_retention *retention, const struct evb_own_li
         retention->own[i] = own[i];
         apply(retention, i, own[i].value);
         retention->own_share[i] = retention->share[i];
+        snprintf(retention->default_text[i], EVB_LIMIT_TEXT, "+%" PRId64, retention->share[i]);
     }
     if (!evb_retention_is_firm(retention, EVB_LIMIT_AGE))
         apply(retention, EVB_LIMIT_AGE, INT64_MAX);

@@ -11,6 +11,7 @@
 /* In the order in which scripts take them. The age is in milliseconds. */
 enum evb_history_limit { EVB_LIMIT_AGE, EVB_LIMIT_EVENTS, EVB_LIMIT_BYTES, EVB_LIMITS };
 enum { EVB_LIMIT_TEXT = 32 };
+enum { EVB_HOLD_MS = 7 * 86400000 }; /* how long the default age limit spares unread events */
 
 struct evb_own_limit {
     int64_t value;
@@ -20,7 +21,8 @@ struct evb_own_limit {
 struct evb_retention { /* of one partition */
     /* fixed after init */
     struct evb_own_limit own[EVB_LIMITS];
-    int64_t own_share[EVB_LIMITS]; /* this partition's part of them */
+    int64_t own_share[EVB_LIMITS];                 /* this partition's part of them */
+    char default_text[EVB_LIMITS][EVB_LIMIT_TEXT]; /* that part after "+", for append.lua */
     bool is_service;
     int partitions;
 
@@ -54,6 +56,14 @@ static inline bool evb_retention_is_adopted(const struct evb_retention *retentio
                                             enum evb_history_limit which)
 {
     return retention->is_service && retention->limit[which] > retention->own[which].value;
+}
+
+/* Such a limit spares unread events (holds.lua), and yields when memory is short. */
+static inline bool evb_retention_is_default(const struct evb_retention *retention,
+                                            enum evb_history_limit which)
+{
+    return retention->is_service && !retention->own[which].is_set &&
+           !evb_retention_is_adopted(retention, which);
 }
 
 #endif

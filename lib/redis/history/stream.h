@@ -63,6 +63,7 @@ struct evb_stream_facts { /* what a fence tells, as of its place among all that 
     int64_t server_ms;
     int64_t asked_ms; /* monotonic: when it was asked; 0: not known */
     bool full;        /* Redis was at maxmemory */
+    bool lacks_holds; /* a checkpoint in this partition may lack its hold (unreported.lua) */
     struct evb_unstored unstored;
     int64_t dropped_ms; /* the newest stamp of record_drops.lua; 0: none */
 };
@@ -121,6 +122,7 @@ struct evb_stream {
 
     /* loop only, across connections */
     struct evb_retention retention;
+    bool awaits_holds;   /* with sharding: any partition's `lacks_holds` is true or not known */
     int64_t appended_ms; /* monotonic: when a call last succeeded; 0: never */
     int64_t moved_ms;    /* the server's time when it replaced another server; 0: it is the first */
     int64_t unstored_ms; /* monotonic: of this bus's first event that no fence has reported */

@@ -20,6 +20,7 @@
 enum { SECOND = 1000, MINUTE = 60 * SECOND, HOUR = 60 * MINUTE, WEEKEND = 64 * HOUR };
 enum {
     HISTORY_TTL = HOUR,
+    SPARED = 7 * 24 * HOUR, /* events after a checkpoint */
     GROUP_TTL = 7 * 24 * HOUR,
     FAILOVER_WINDOW = MINUTE,
     HEARTBEAT = 5 * SECOND,
@@ -50,8 +51,8 @@ static const struct promise skipped = {0, FAILURE, 0};
 static const struct promise tried_thrice = {CLAIM_RETRIES, FAILURE, CLAIM_DELAY};
 static const struct promise retried = {FIVE_RETRIES, FAILURE, FIFTH_DELAY};
 static const struct promise buried = {FIVE_RETRIES, DEAD_LETTER, FIFTH_DELAY};
-static const struct promise held = {HISTORY_TTL - FOREVER_DELAY, GAP, FOREVER_DELAY};
-static const struct promise resumed = {HISTORY_TTL, GAP, 0};
+static const struct promise held = {SPARED - FOREVER_DELAY, GAP, FOREVER_DELAY};
+static const struct promise resumed = {SPARED, GAP, 0};
 static const struct promise queued = {GROUP_TTL, GAP, 0};
 static const struct promise buffered = {INT_MAX, GAP, BACKOFF_MAX};
 
@@ -82,12 +83,11 @@ static const struct outage {
     {DATABASE, FIVE_RETRIES - 3 * SECOND},
     {DATABASE, FIVE_RETRIES + 3 * SECOND},
     {DATABASE, 35 * MINUTE},
-    {DATABASE, HISTORY_TTL - MINUTE},
     {DATABASE, HISTORY_TTL + 2 * MINUTE},
     {DATABASE, WEEKEND},
-    {PROCESS, HISTORY_TTL - MINUTE},
+    {DATABASE, SPARED + HOUR},
     {PROCESS, HISTORY_TTL + 2 * MINUTE},
-    {PROCESS, GROUP_TTL - 5 * MINUTE},
+    {PROCESS, GROUP_TTL - 5 * MINUTE}, /* SPARED is as long */
     {PROCESS, GROUP_TTL + 5 * MINUTE},
     {PROCESS, WEEKEND},
     {REDIS, 10 * MINUTE},
@@ -312,7 +312,7 @@ static void judge(const struct kind *kind, const struct ledger *ledger, int64_t 
     ck_assert_msg(ledger->fates[last].handled && ledger->last_handled_ms <= promise.resumes_ms,
                   "%s: work has not resumed after %d s", name, promise.resumes_ms / SECOND);
 
-    bool expires_whole = outage->fault == PROCESS && kind->process == &queued;
+    bool expires_whole = outage->fault == PROCESS; /* a group, or a checkpoint's hold */
     for (int n = 1; n < last; n++) {
         const struct fate *fate = &ledger->fates[n];
         int64_t waited_ms = end_ms - ledger->fates[expires_whole ? 0 : n].published_ms;
@@ -330,7 +330,10 @@ static void judge(const struct kind *kind, const struct ledger *ledger, int64_t 
     ck_assert_msg(evbus_sub_stat(ledger->sub, "failed") == failed, "%s: uncounted failures", name);
     /* Once the history has lost its position, a subscriber cannot know what it has missed. */
     bool is_uncertain = outage->fault == REDIS && outage->ms > HISTORY_TTL;
-    ck_assert_msg(lost || !reports || is_uncertain, "%s: a gap without a loss", name);
+    /* from=all also asks for the first event, which no checkpoint holds. */
+    bool lacks_first = strstr(kind->options, "from=all") && outage->ms > HISTORY_TTL;
+    ck_assert_msg(lost || !reports || is_uncertain || lacks_first, "%s: a gap without a loss",
+                  name);
     ck_assert_msg(lost || outage->ms < promise.keeps_ms, "%s: the limit has no effect", name);
 }
 

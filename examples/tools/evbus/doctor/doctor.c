@@ -188,6 +188,13 @@ static void find_source(const struct doctor *doctor, const char *key, char out[D
     evbus_string_free(dump);
 }
 
+static bool is_explicit(const struct doctor *doctor, const char *key)
+{
+    char source[DOCTOR_VARIABLE];
+    find_source(doctor, key, source);
+    return strcmp(source, "default") != 0;
+}
+
 /* Keeps the name of the variable that has turned a setting on, if it may be meant for another Redis
  * client. */
 static void keep_variable(const struct doctor *doctor, const char *key, char out[DOCTOR_VARIABLE])
@@ -291,6 +298,7 @@ static bool check_configuration(struct doctor *doctor)
         evbus_config_set(config, "redis.port", evbus_config_get(config, "redis.port"));
     keep_settings(doctor);
     doctor_environment(doctor);
+    doctor->has_history_size = is_explicit(doctor, "history.max.bytes");
     keep_tls_remedy(doctor);
     keep_user_override(doctor);
     if (doctor_is_on(doctor, "tls.enabled"))

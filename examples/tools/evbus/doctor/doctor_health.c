@@ -136,9 +136,12 @@ static void check_memory(struct doctor *doctor)
 {
     char policy[32], limit[32];
     bool history = doctor_is_on(doctor, "history.enabled");
-    long long wanted = history ? doctor_bytes(doctor, "history.max.bytes") : 0;
-    if (doctor->records[DOCTOR_MAX_BYTES].value > wanted)
-        wanted = doctor->records[DOCTOR_MAX_BYTES].value;
+    /* The default size shrinks to fit the server, provided that INFO shows its memory. */
+    bool is_fixed =
+        doctor->has_history_size || !doctor_info(doctor, "maxmemory", limit, sizeof limit);
+    long long wanted = history && is_fixed ? doctor_bytes(doctor, "history.max.bytes") : 0;
+    if (doctor->recorded_size > wanted)
+        wanted = doctor->recorded_size;
     bool is_full = check_usage(doctor, wanted);
     if (!read_either(doctor, "maxmemory-policy", "maxmemory_policy", policy, sizeof policy) ||
         !read_either(doctor, "maxmemory", "maxmemory", limit, sizeof limit)) {

@@ -44,7 +44,11 @@ static void take_records(struct doctor *doctor, char *field, long long now_ms)
         struct doctor_record record;
         record.value = strtoll(field, &field, 10);
         record.end_ms = strtoll(field, &field, 10);
-        if (record.end_ms > now_ms && record.value > default_of(i) && record.value <= 1LL << 40)
+        if (record.end_ms <= now_ms || record.value > 1LL << 40)
+            continue;
+        if (i == DOCTOR_MAX_BYTES)
+            doctor->recorded_size = record.value;
+        if (record.value > default_of(i))
             doctor->records[i] = record;
     }
 }

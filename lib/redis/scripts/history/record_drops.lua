@@ -15,6 +15,13 @@ local state, retention = KEYS[1], tonumber(ARGV[1])
 local epoch, old = unpack(redis.call('HMGET', state, 'epoch', 'dropped'))
 if not epoch then return 0 end
 
+-- A stopped subscription needs the lines since its checkpoint.
+--@include includes/ids.lua
+--@include history/includes/holds.lua
+allow_oom(state)
+local hold = oldest_hold(now)
+if hold then retention = math.max(retention, math.min(HOLD_MS, now - time_of(hold))) end
+
 local function common_pattern(a, b)
   if a == b then return a end
   local head = ''
@@ -57,6 +64,5 @@ while #lines > LINES do merge_pair(lines) end
 for i, line in ipairs(lines) do
   lines[i] = table.concat({whole(line.stamp), whole(line.from), whole(line.to), line.node, line.pattern}, ' ') .. '\n'
 end
-allow_oom(state)
 redis.call('HSET', state, 'dropped', table.concat(lines))
 return 1

@@ -1,24 +1,26 @@
 -- The heartbeat: publishes a barrier message, reports what the history has, and maintains the history.
 --
--- KEYS   stream, state, latest of each channel
+-- KEYS   stream, state, latest of each channel, the index of checkpoints (witness.lua)
 -- ARGV   channel, message, retention (ms), time to live of idle keys (ms), optional bus.role ("" is a service),
 --        optional age (ms) of the first event that the caller published without storing it, or "". A service adds its
---        settings (limits.lua), and optionally "full" and the age (ms) of the refusal if Redis has just refused its
---        events for lack of memory, or "keep" if the call must not remove anything
+--        settings (limits.lua); "full" if Redis has just refused its events for lack of memory, "keep" if the call must
+--        not remove anything, or ""; the age (ms) of that refusal; the number of partitions; and "wait" if another
+--        partition may have a leader whose holds (holds.lua) are missing here
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1 (no stream),
 --        server's time (ms), entries before this stream was made, position of the newest entry that was trimmed:
 --        its time may be that of the next entry}, a ninth item, 1, if Redis is at maxmemory, a tenth if the state
 --        has `unstored`, and an eleventh with the newest stamp in `dropped` (record_drops.lua). If the state has
---        `limits`, a service gets all these items, and then the limits of age, events and bytes that apply to it
+--        `limits`, a service gets all these items, and then the limits of age, events and bytes that apply to it. If
+--        there are holds to import (unreported.lua), it gets all that and a 1
 --
 -- For an observer it writes nothing, and the epoch is "" until another bus has set it. Two more roles change nothing,
 -- and reply 1 or an error: "probe" checks whether the user may keep the history, and "probe-script" only whether it
--- may run scripts. Both get the other keys of append.lua too, which Redis checks before the script runs.
+-- may run scripts. Both get the keys of append.lua, which Redis checks before the script runs.
 
 local stream, state, latest, note = KEYS[1], KEYS[2], KEYS[3], nil
 local channel, message, retention, key_ttl, role = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5]
 local unstored_age, settings, mode, refusal_age = tonumber(ARGV[6]), ARGV[7], ARGV[8], tonumber(ARGV[9]) or 0
-local own_retention = tonumber(retention)
+local own_retention, partitions, awaits_holds = tonumber(retention), tonumber(ARGV[10]) or 1, ARGV[11] == 'wait'
 if role == 'probe-script' then return 1 end
 
 -- Most writes below ignore errors, so a missing permission would go unnoticed there.
@@ -37,6 +39,9 @@ if refusal then return refusal end
 --@include history/includes/guest.lua
 --@include history/includes/limits.lua
 --@include history/includes/type_index.lua
+--@include history/includes/holds.lua
+--@include history/includes/first_after.lua
+--@include lease/includes/unreported.lua
 --@include includes/oom.lua
 local read_only = role == 'observer'
 local write = read_only and function() end or redis.pcall
@@ -63,9 +68,9 @@ end
 
 -- The field `unstored` is "from to position": between these times (ms) events were published that the history
 -- lacks, and it ended at that position when that was last reported. Returns the field's new value.
-local function update_unstored(unstored, last)
+local function update_unstored(unstored, last, since)
   local from, to = string.match(unstored or '', '^(%d+) (%d+) ')
-  if to and tonumber(to) < now - retention then
+  if to and tonumber(to) < since then
     unstored, from = nil, nil
     write('HDEL', state, 'unstored')
   end
@@ -75,9 +80,9 @@ local function update_unstored(unstored, last)
   return unstored
 end
 
-local function newest_drop(dropped)
+local function newest_drop(dropped, since)
   local stamp = tonumber(string.match(dropped or '', '^%d+') or '')
-  if not dropped or stamp and stamp >= now - retention and stamp < 1e14 then return stamp end
+  if not dropped or stamp and stamp >= since and stamp < 1e14 then return stamp end
   write('HDEL', state, 'dropped')
 end
 
@@ -115,30 +120,62 @@ local function shorten_retention(first, is_adopted)
   if is_adopted then write('HSET', state, 'yielded', whole(now)) end
 end
 
+-- Returns whether a checkpoint may lack its hold, and caches that in the field `unreported` of holds.lua.
+local function check_unreported(cached)
+  local due, flag = string.match(cached or '', '^(%d+) ([01])$')
+  if is_cached(due, now) then return flag == '1' end
+  local found, seen = find_unreported(KEYS[4], '0')
+  if cached or seen > 0 then write('HSET', state, 'unreported', whole(now + 4 * seen) .. (found and ' 1' or ' 0')) end
+  return found ~= nil
+end
+
+-- Extends the default age limit to the first event after the hold. Returns the number up to which events are spared.
+local function spare_unread(hold, first, last)
+  local unread_ms = is_after(first, hold) and time_of(first) or select(2, first_after(hold))
+  if not unread_ms or unread_ms >= now - retention then return nil end
+  local aged = first_after(whole(now - retention) .. '-0') or number_of(last)
+  retention = math.min(HOLD_MS, now - unread_ms)
+  return aged
+end
+
 local function keep_alive()
-  for _, key in ipairs(KEYS) do write('PEXPIRE', key, key_ttl) end
+  for _, key in ipairs({stream, state, latest}) do write('PEXPIRE', key, key_ttl) end
 end
 
 if role == 'probe' then return probe() end
 local renew_keys = role == 'guest' and select(2, as_guest(key_ttl)) or keep_alive
 local is_full = set_epoch()
 local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored', 'dropped', 'limits',
-                       'summaries', 'yielded')
+                       'summaries', 'yielded', 'unreported', 'held', 'count', 'parts')
 local stored_limits, summaries, yielded = row[8], row[9], tonumber(row[10] or '')
 local limits = settings and adopt_limits(stored_limits)
 local epoch, last, gone, cursor = row[1] or '', newest(stream, row[2]), row[3] or '0-0', row[5] or '0'
 note = row[4]
 if last ~= (row[2] or '0-0') then write('HSET', state, 'last', last) end
-local dropped = newest_drop(row[7])
-local unstored = update_unstored(row[6], last) or dropped and ''
+
+local has_unreported = KEYS[4] and not read_only and check_unreported(row[11])
+local hold = has_unreported and '0-0' or KEYS[4] and not read_only and oldest_reported(now, row[12])
+local spares = limits and string.sub(settings, 1, 1) == '?' and limits[1] == own_retention
+if hold and spares then key_ttl = whole(HOLD_MS + DAY) end
+if awaits_holds then hold = '0-0' end
+local notes_since = math.min(now - retention, hold and spares and math.max(now - HOLD_MS, time_of(hold)) or math.huge)
+local dropped = newest_drop(row[7], notes_since)
+local unstored = update_unstored(row[6], last, notes_since) or dropped and ''
+
 local first, length, begun = oldest(number_of(last), read_only)
 if limits and first ~= '' and (is_full or mode == 'full' and is_refusal_current(yielded)) then
   shorten_retention(first, limits[1] > own_retention)
 end
-if not read_only and first ~= '' and time_of(first) < now - retention then
+local function has_expired() return not read_only and first ~= '' and time_of(first) < now - retention end
+local aged = hold and spares and has_expired() and spare_unread(hold, first, last)
+if has_expired() then
   gone = trim_by_age() or gone
   first, length, begun = oldest(number_of(last))
 end
+if limits and mode ~= 'keep' and first ~= '' and string.find(settings, '?', 1, true) then
+  --@include history/includes/barrier_fit.lua
+end
+
 local trimmed = first == '' and number_of(last) or number_of(first) - 1
 if number_of(gone) ~= trimmed then gone = whole(time_of(first) or time_of(last)) .. '-' .. whole(trimmed) end
 if not read_only then prune_latest(cursor, first) end
@@ -147,11 +184,16 @@ if summaries and not read_only then
   prune_summaries(summaries, first)
 end
 renew_keys()
+if hold and role == 'guest' and own_retention > 2 ^ 62 then -- it has no history.ttl
+  --@include includes/permitted.lua
+  --@include history/includes/outlast_holds.lua
+  outlast_holds({stream, state, latest})
+end
 local receivers = redis.pcall(publish, channel, message)
 local heard = type(receivers) == 'table' and receivers.err or receivers
-if limits and stored_limits then
+if limits and (stored_limits or has_unreported) then
   return {heard, epoch, last, first, length, now, begun, gone, is_full and 1 or 0, unstored or '', dropped or 0,
-          unpack(limits)}
+          limits[1], limits[2], limits[3], has_unreported and 1 or nil}
 end
 return {heard, epoch, last, first, length, now, begun, gone,
         is_full and 1 or unstored and 0 or nil, unstored or nil, dropped}

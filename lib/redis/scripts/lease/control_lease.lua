@@ -1,7 +1,7 @@
 -- Reads the key of a durable subscription (save_checkpoint.lua) or a leader (lead.lua), or deletes it.
 --
--- KEYS   the key; for "delete" also the hash of witness.lua
--- ARGV   "read", "list" or "delete"
+-- KEYS   the key; for "delete" also the hash of witness.lua, and the history's state
+-- ARGV   "read", "list" or "delete"; for "delete", the name of the key's holds (holds.lua) without their patterns
 -- reply  {} if there is no such key; or {now (ms), time unused (ms), owner or "" (its lease has ended),
 --        fencing token or 0, {pattern or "", "position epoch" or "", the count of crashes.lua}...}
 --
@@ -16,8 +16,18 @@ local key = KEYS[1]
 local known, refusal = read_fields(key)
 if not known then return refusal end
 
+-- With sharding, a leader has holds in partitions that lack its key.
+local function delete_holds(state, name)
+  for field in pairs(read_fields(state) or {}) do
+    if string.match(field, '^hold ([^\n]*)') == name then redis.pcall('HDEL', state, field, 'held') end
+  end
+end
+
 local owner = (tonumber(known['until'] or '') or 0) > now and known.owner or ''
-if ARGV[1] == 'delete' and owner == '' then redis.pcall('HDEL', KEYS[2], key, 'index ' .. key) end
+if ARGV[1] == 'delete' and owner == '' then
+  redis.pcall('HDEL', KEYS[2], key, 'index ' .. key)
+  delete_holds(KEYS[3], ARGV[2])
+end
 local fields = {}
 for field in pairs(known) do
   if field ~= 'fence' and field ~= 'lifetime' then fields[#fields + 1] = field end

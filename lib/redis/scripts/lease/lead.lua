@@ -78,10 +78,10 @@ local function hold_or_release()
     redis.call('HSET', lease, 'owner', me, 'until', whole(now + length), 'fence', whole(token), 'renewed', whole(now))
   end
   local reply = {continues and STILL_HOLDER or NEW_HOLDER, token, continues and 0 or renewed_ago, '', ''}
-  local is_change, oldest, has_polls = not continues or mode == 'leave', nil, poll_series
+  local has_new_checkpoint, oldest, has_polls = false, nil, poll_series
   for i = 8, #ARGV, 3 do
     local field, checkpoint = 'place:' .. ARGV[i], continues and ARGV[i + 1] ~= '' and ARGV[i + 1]
-    if checkpoint and redis.call('HSET', lease, field, checkpoint) == 1 then is_change = true end
+    if checkpoint and redis.call('HSET', lease, field, checkpoint) == 1 then has_new_checkpoint = true end
     checkpoint = checkpoint or redis.call('HGET', lease, field)
     local was_passed_on = not continues and checkpoint == redis.call('HGET', lease, 'inherited:' .. ARGV[i])
     if (not checkpoint or was_passed_on) and existed and mode ~= 'leave' then
@@ -97,8 +97,8 @@ local function hold_or_release()
     exchange_poll_times(poll_series, stored_token, continues)
   end
   renew_key(lease, key_ttl)
-  if is_change then
-    add_to_index(lease, key_ttl)
+  if has_new_checkpoint or not continues or mode == 'leave' then
+    add_to_index(lease, key_ttl, has_new_checkpoint and mode == 'leave') -- only a holder that stays saves holds
     local policy = evicting_policy()
     if oldest then add_witness(lease, oldest, key_ttl, policy) end
     if not continues then reply[POLICY] = policy or '' end

@@ -1,6 +1,6 @@
 -- Moves a checkpoint of a durable subscription (save_checkpoint.lua) or a leader (lead.lua) for an operator.
 --
--- KEYS   the key
+-- KEYS   the key, the hash of witness.lua
 -- ARGV   the pattern (a durable subscription has one checkpoint for any pattern), the position that the operator has
 --        seen, the new position, its epoch
 -- reply  "moved", "held" (call again), "changed" (the checkpoint is elsewhere) or "missing"
@@ -12,6 +12,9 @@
 --@include includes/oom.lua
 --@include lease/includes/lease_fields.lua
 local key, pattern, from, to, epoch = KEYS[1], ARGV[1], ARGV[2], ARGV[3], ARGV[4]
+local witnesses = KEYS[2]
+--@include lease/includes/lifetime.lua
+--@include lease/includes/witness.lua
 local known, refusal = read_fields(key)
 if not known then return refusal end
 
@@ -51,4 +54,7 @@ for _, field in ipairs(fields) do
   end
 end
 if known.owner then redis.call('HSET', key, 'owner', 'operator') end
+
+-- Barriers now spare all events until a service has imported the new position.
+add_to_index(key, WEEK, true)
 return 'moved'

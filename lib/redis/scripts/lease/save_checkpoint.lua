@@ -1,8 +1,9 @@
 -- Saves and reads the checkpoint of a durable subscription, and takes, renews or releases its lease.
 --
--- KEYS   the subscription's hash, the hash of witness.lua
+-- KEYS   the subscription's hash, the hash of witness.lua; the history's stream, state and latest
 -- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay", "leave" or "abandon", lease (ms), how long the key is
---        listed (ms), the pattern, the caller's bus.name, "inherit" or ""
+--        listed (ms), the pattern, the caller's bus.name, "inherit" or "", the name of its hold, and "extend" or ""
+--        (write_hold.lua)
 -- reply  {1, checkpoint or the result of witness.lua, epoch or "", for a new owner the result of eviction.lua or "",
 --        the id of an event to skip (skip_event.lua) or "", for a new owner after a crash the count of crashes.lua};
 --        or {0, owner, ms left, the recorded pattern or ""} if another owner has the lease;
@@ -55,6 +56,10 @@ else
   lease(owner, ARGV[5])
 end
 renew_key(key, ARGV[6])
+if KEYS[3] and place ~= '' then
+  --@include history/includes/write_hold.lua
+  write_hold({unpack(KEYS, 3)}, ARGV[10], place, now, ARGV[11] == 'extend')
+end
 local is_new_owner, policy = known[1] ~= owner, nil
 if is_new_owner or ARGV[4] ~= 'stay' or place ~= '' and not known[4] then
   add_to_index(key, ARGV[6])

@@ -99,14 +99,16 @@ static bool is_asked(void *count)
 
 START_TEST(keeps_its_place)
 {
-    char third[] = "t3 ", at_3[] = " 1000003-3 1.5 stay 1000 604800000", owner[60];
+    char third[] = "t3 ", at_3[] = " 1000003-3 1.5 stay 1000 604800000", owner[200];
     put(3);
     hold("durable=d from=all");
     ck_assert_int_eq(evbus_sub_wait(sub, 0), EVBUS_ETIMEDOUT);
     await(third);
     expect("t1 t2 t3 ");
     await_said(at_3);
-    snprintf(owner, sizeof owner, " 2 evbus:durable:{0}:d evbus:history:{0}:checkpoints %s-",
+    snprintf(owner, sizeof owner,
+             " 5 evbus:durable:{0}:d evbus:history:{0}:checkpoints evbus:history:{0} "
+             "evbus:history:{0}:state evbus:history:{0}:latest %s-",
              evbus_node(bus));
     await_said(owner);
     ck_assert_int_eq(evbus_sub_wait(sub, 0), 0);

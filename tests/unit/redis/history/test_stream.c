@@ -174,13 +174,14 @@ static void expect_retention(const char *expected)
 
 START_TEST(adopted_sizes_apply_unless_redis_is_full)
 {
-    static const char own[] = "$8\r\n86400000\r\n$4\r\n5000\r\n$5\r\n70000\r\n";
+    static const char own[] = "$8\r\n86400000\r\n$5\r\n+5000\r\n$6\r\n+70000\r\n";
+    static const char yielded[] = "$8\r\n86400000\r\n$4\r\n5000\r\n$5\r\n70000\r\n";
     static const char adopted[] = "$8\r\n86400000\r\n$4\r\n6000\r\n$5\r\n90000\r\n";
     begin(true);
     ck_assert_int_eq(evb_stream_fenced(&stream, array_of(GOOD ";i0;s;i0;i1;i6000;i90000")), 0);
     expect_retention(adopted);
     evb_stream_set_full(&stream, true);
-    expect_retention(own);
+    expect_retention(yielded);
     evb_stream_set_full(&stream, false);
     expect_retention(adopted);
     ck_assert_int_eq(evb_stream_fenced(&stream, array_of(GOOD)), 0);
@@ -247,18 +248,18 @@ START_TEST(calls)
 {
     come_up_keeping();
     ck_assert_int_eq(keeper_count(keeper, KEEPER_FENCE), 1);
-    ck_assert_str_eq(
-        keeper_last(keeper, KEEPER_FENCE),
-        "EVALSHA 3 evbus:history:{0} evbus:history:{0}:state evbus:history:{0}:latest " INBOX
-        " fence:1 3600000 86400000   ?3600000 ?5000 ?70000");
+    ck_assert_str_eq(keeper_last(keeper, KEEPER_FENCE),
+                     "EVALSHA 4 evbus:history:{0} evbus:history:{0}:state evbus:history:{0}:latest "
+                     "evbus:history:{0}:checkpoints " INBOX
+                     " fence:1 3600000 86400000   ?3600000 ?5000 ?70000   1 ");
     keep(1, 3);
     char third[] = "a3 ";
     await_story(third);
     expect_story("a1 a2 a3 ");
     ck_assert_int_eq(keeper_count(keeper, KEEPER_APPEND), 1);
     char want[600];
-    snprintf(want, sizeof want, "EVALSHA 5 " KEYS " 0 1 0 86400000 5000 70000 c %15s c %15s c %15s",
-             "", "", "");
+    snprintf(want, sizeof want,
+             "EVALSHA 5 " KEYS " 0 1 0 86400000 +5000 +70000 c %15s c %15s c %15s", "", "", "");
     ck_assert_str_eq(keeper_last(keeper, KEEPER_APPEND), want);
     keep(4, 4);
     publish(5, 0);
@@ -266,7 +267,7 @@ START_TEST(calls)
     char sixth[] = "a6 ";
     await_story(sixth);
     expect_story("a4 a5 a6 ");
-    snprintf(want, sizeof want, "EVALSHA 5 " KEYS " 4 6 3 86400000 5000 70000 c %15s", "");
+    snprintf(want, sizeof want, "EVALSHA 5 " KEYS " 4 6 3 86400000 +5000 +70000 c %15s", "");
     ck_assert_str_eq(keeper_last(keeper, KEEPER_APPEND), want);
     ck_assert_int_eq(keeper_length(keeper), 5);
     ck_assert_int_eq(scripted_count(server, "PUBLISH"), 1);
@@ -315,7 +316,7 @@ START_TEST(refused_and_sent_again)
     await_story(last);
     expect_story("a1 a2 a3 a4 ");
     ck_assert_int_eq(keeper_count(keeper, KEEPER_APPEND), again[_i].calls);
-    snprintf(want, sizeof want, "%s 5 " KEYS " 0 3 2 86400000 5000 70000 c %15s c %15s",
+    snprintf(want, sizeof want, "%s 5 " KEYS " 0 3 2 86400000 +5000 +70000 c %15s c %15s",
              again[_i].command, "", "");
     ck_assert_str_eq(keeper_last(keeper, KEEPER_APPEND), want);
     ck_assert_int_eq(keeper_length(keeper), 4);

@@ -8,6 +8,6 @@
 --@include history/includes/guest.lua
 local function guest_retention()
   local has_service, extend = as_guest(string.sub(ARGV[4], 2))
-  local function limit(word) return tonumber(word) or has_service and 2 ^ 50 or string.sub(word, 2) end
+  local function limit(word) return tonumber(word) or has_service and 2 ^ 50 or '+' .. string.sub(word, 2) end
   return '86400000', limit(ARGV[5]), limit(ARGV[6]), extend
 end

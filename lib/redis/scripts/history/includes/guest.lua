@@ -4,6 +4,8 @@
 --
 -- At each heartbeat a service of any version gives the keys twice its history.ttl, and at least a
 -- day. So if half a day or less is left, no service has been connected within its own retention.
+-- While there are holds (holds.lua), a service with the default gives them eight days, so that
+-- half a day has passed at seven and a half.
 -- Without permission for PTTL nothing is known, and a service is assumed.
 --
 --@reads latest, state, stream
@@ -20,7 +22,8 @@ local function as_guest(lifetime)
       redis.pcall('PEXPIRE', key, string.format('%.0f', math.max(left, least)))
     end
   end
-  return not known or left == -1 or left > 43200000, function()
+  local is_only_held = known and left > 86400000 and left < 648000000 and not redis.call('HGET', state, 'limits')
+  return not known or left == -1 or left > 43200000 and not is_only_held, function()
     for _, key in ipairs({stream, state, latest}) do extend(key) end
   end
 end

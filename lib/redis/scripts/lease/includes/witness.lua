@@ -4,7 +4,9 @@
 --
 -- add_witness(key, checkpoint, listed_ms, policy): `policy` is the result of eviction.lua. Where that rules eviction
 -- out, the key gets no field.
--- add_to_index(key, listed_ms): adds the field "index KEY" under any policy, so that listings need no SCAN.
+-- add_to_index(key, listed_ms, is_changed): adds the field "index KEY" under any policy, so that listings need no SCAN.
+-- Its TIME says whether the key's checkpoints have holds (holds.lua): 1 if so, 0 if a process of 0.15.0 has used the
+-- key last, and 2 if they are to be imported although it has not. `is_changed`: a checkpoint differs from its hold.
 -- missing_checkpoint(key): what to reply for a checkpoint that does not exist: "evicted:TIME", or "" for a new name.
 --
 -- `witnesses` is the hash's key, or nil if the user may not access it.
@@ -31,7 +33,10 @@ local function add_witness(key, checkpoint, listed_ms, policy)
   if redis.pcall('HSET', witnesses, key, witness) == 1 then prune_witnesses() end
 end
 
-local function add_to_index(key, listed_ms) add_witness('index ' .. key, '0', listed_ms) end
+local function add_to_index(key, listed_ms, is_changed)
+  local before = witnesses and time_in(redis.pcall('HGET', witnesses, 'index ' .. key))
+  add_witness('index ' .. key, (is_changed or before and before ~= '1') and '2' or '1', listed_ms)
+end
 
 local function missing_checkpoint(key)
   local time = witnesses and time_in(redis.pcall('HGET', witnesses, key))
