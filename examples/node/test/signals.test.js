@@ -59,15 +59,16 @@ test('the time limit of close() aborts the signal', async () => {
 for (const options of [{}, { group: 'workers' }, { leader: 'graceful' }, { durable: 'graceful' }])
   test(`a graceful close does not abort the signal, with ${JSON.stringify(options)}`, async () => {
     const bus = await open();
+    const type = `last.${Object.keys(options)[0] ?? 'plain'}`; // a new group would run the earlier tests' events
     let signal, closed;
     const handler = async (event) => {
-      if (event.type !== 'last') return;
+      if (event.type !== type) return;
       closed = bus.close(20_000);
       signal = event.signal;
       await setTimeout(60); // longer than the interval of a leader's checks
     };
-    await bus.on('last', handler, options).ready(20_000);
-    bus.publish('last');
+    await bus.on(type, handler, options).ready(20_000);
+    bus.publish(type);
     await until(() => closed !== undefined);
     await closed;
     assert.equal(signal.aborted, false);

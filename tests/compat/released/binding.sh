@@ -118,20 +118,21 @@ remove_unchanged() { # in the package; nothing if a file that others use has cha
     done
 }
 
-listed() { # the entries for this run, as NAME|STEP
-    sed -nE "s/^(both|$kind) +$language +(.*) \\| /\\2|/p" "$exceptions"
+listed() { # listed [RUNS]: the entries for this run, as NAME|STEP
+    sed -nE "s/^(${1:-both|racy|$kind}) +$language +(.*) \\| /\\2|/p" "$exceptions"
 }
 
 run_tests() {
-    local status failures must_fail problems
+    local status failures may_fail must_fail problems
     (cd "$package" && run) >"$work/log" 2>&1
     status=$?
     failures=$(sed -nE "s/$failure/\\1/p" "$work/log")
-    must_fail=$(listed | cut -d'|' -f1)
+    may_fail=$(listed | cut -d'|' -f1)
+    must_fail=$(listed "both|$kind" | cut -d'|' -f1)
     problems=$(
         grep -qE "$end" "$work/log" || echo 'The tests did not run to their end.'
         [ "$status" = 0 ] || [ -n "$failures" ] || echo "The tests ended with status $status."
-        grep -vxFe "$must_fail" -e '' <<<"$failures" | sed 's/^/Failed: /'
+        grep -vxFe "$may_fail" -e '' <<<"$failures" | sed 's/^/Failed: /'
         grep -vxFe "$failures" -e '' <<<"$must_fail" | sed "s|^|Listed in $exceptions, but did not fail: |"
     )
     if [ -n "$problems" ]; then
