@@ -53,6 +53,8 @@ class Injector:
             self.flood(fault)
         elif fault.kind == "join":
             self.join(fault)
+        elif fault.kind == "failing":
+            self.fail_handlers(fault)
         elif fault.kind == "downtime":
             self.downtime(fault)
         elif fault.kind == "redeploy":
@@ -159,6 +161,14 @@ class Injector:
         for extra in fault.extras:
             self.inject(extra)
 
+    def fail_handlers(self, fault: Fault) -> None:
+        """A process that is replaced meanwhile has a successor whose handlers work."""
+        self.fleet.broadcast("fail")
+        self.sleep(fault.seconds)
+        for extra in fault.extras:
+            self.inject(extra)
+        self.fleet.broadcast("recover")
+
     def downtime(self, fault: Fault) -> None:
         """The consumers stop first and start last, so jobs wait, and publishers find the groups without members."""
         def stop(roles: list[str]) -> None:
@@ -173,9 +183,15 @@ class Injector:
         stop(list(CONSUMERS))
         self.sleep(fault.seconds)
         stop(others)
+        if "defaults" in self.fleet.plan.features:  # The step outlasts history.ttl.
+            self.history.record_all()
+            self.journal.write("archive")
         self.step_clock(fault.step)
         self.topology.await_agreement()
-        for role in *others, *CONSUMERS:
+        for role in others:
+            self.fleet.start(role)
+        self.sleep(fault.seconds)  # The publishers trim the history.
+        for role in CONSUMERS:
             self.fleet.start(role)
         self.journal.write("repaired")
 

@@ -9,6 +9,7 @@ import json
 import re
 import time
 from collections import Counter, defaultdict
+from copy import deepcopy
 from dataclasses import dataclass, field
 from datetime import datetime
 from fnmatch import fnmatchcase
@@ -158,7 +159,9 @@ class Subscription:
 
     @property
     def retries_in_place(self) -> float:
-        return float(self.options.get("retries", "0").replace("forever", "inf")) if self.kind != "group" else 0
+        if self.kind not in ("durable", "leader"):
+            return 0
+        return float(self.options.get("retries", "0" if self.process.released else "inf").replace("forever", "inf"))
 
     def matches(self, event: Event) -> bool:
         return fnmatchcase(event.type, self.pattern)
@@ -259,6 +262,8 @@ class Run:
     events: dict[str, Event] = field(default_factory=dict)
     partitions: dict[str, str] = field(default_factory=dict)  # by type
     stored: dict[str, list[Position]] = field(default_factory=dict)  # the last snapshot of the history, by id
+    archive: dict[str, list[Position]] = field(default_factory=dict)  # what it had before it aged; part of `stored`
+    archived: float = inf
     letters: dict[str, list[tuple[int, str]]] = field(default_factory=dict)  # their attempts and reasons, likewise
     buriers: dict[str, str] = field(default_factory=dict)  # the process that made each dead letter
     snapshot: float = inf
@@ -401,7 +406,12 @@ class JournalReader(Reader):
         self.run.trims[partition].append((self.at, parse_position(oldest) or (0, 0)))
 
     def on_snapshot(self) -> None:
-        self.run.snapshot, self.run.stored, self.run.letters = self.at, {}, {}
+        self.run.snapshot, self.run.stored, self.run.letters = self.at, deepcopy(self.run.archive), {}
+
+    def on_archive(self) -> None:
+        """Events that the history drops from now on are still owed. Dead letters must stay in Redis."""
+        self.run.archive = {name: positions for name, positions in self.run.stored.items() if name in self.run.events}
+        self.run.archived = self.at
 
     def on_letter(self, name: str, attempts: str, *reason: str) -> None:
         self.run.letters.setdefault(name, []).append((int(attempts), " ".join(reason)))
@@ -410,7 +420,9 @@ class JournalReader(Reader):
         self.run.buriers[name] = process
 
     def on_stored(self, event_id: str, position: str) -> None:
-        self.run.stored.setdefault(event_id, []).append(self.add_position(event_id, position) or (0, 0))
+        found = self.add_position(event_id, position) or (0, 0)
+        if found not in self.run.archive.get(event_id, ()):
+            self.run.stored.setdefault(event_id, []).append(found)
 
     def on_healed(self) -> None:
         self.run.healed = self.at

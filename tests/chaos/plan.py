@@ -21,7 +21,7 @@ PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
 SHARERS = ("s1", "s2")
 ALL_STARTS = 99
 FAULT_SECONDS = 8
-LONG_OUTAGE_SECONDS, LONG_LAG_SECONDS = 65, 5
+LONG_OUTAGE_SECONDS, LONG_LAG_SECONDS, FAILING_SECONDS = 65, 5, 3.5
 # The number and size of the events that exceed the backlog of the subscription "bulk", and the default outbox.bytes.
 BACKLOG_FLOOD, OUTBOX_FLOOD = "1000 16", "50 900000"
 
@@ -193,9 +193,18 @@ class Planner:
         outage = "kill-server" if self.topology == "single" else "stop-server"
         if self.draws("long-outage", 0.3):
             faults.insert(self.random.randint(1, len(faults)), Fault(outage, PAID, LONG_OUTAGE_SECONDS))
+        self.add_consumer_faults(faults)
         # One partition could not hold these events. They come last, because they displace the failover window.
         if self.topology != "cluster" and self.draws("full-outbox", 0.5):
             faults.append(Fault(outage, BULK, 1, extras=[Fault("flood", "b1", how=OUTBOX_FLOOD)]))
+
+    def add_consumer_faults(self, faults: list[Fault]) -> None:
+        self.draws("failing", 1)
+        extras = [self.process_fault(*CONSUMERS)] if self.chance(0.5) else []
+        faults.insert(self.random.randint(1, len(faults)), Fault("failing", seconds=FAILING_SECONDS, extras=extras))
+        self.draws("downtime", 1)
+        how, hours = self.pick("close", "kill"), self.random.choice((2, 72, 144))
+        faults.insert(self.random.randint(1, len(faults)), Fault("downtime", seconds=0.7, how=how, step=hours * 3600))
 
     def extend(self, faults: list[Fault]) -> None:
         if self.draws("group-requests", 0.4):

@@ -33,6 +33,7 @@
  *   groups        logs the figures of all groups in Redis
  *   slow MS       handlers with the action share take this long, including those that run
  *   unreliable    steps fail for the first events as the action recover does
+ *   fail, recover the handlers of durable subscriptions and leaders fail every event, or no longer
  *   hurry         handlers no longer sleep, jobs succeed, and operators resume for good
  *   close         also at the end of the input
  */
@@ -79,7 +80,7 @@ struct subscription {
     evbus_queue *queue;
     pthread_t consumers[MAX_THREADS];
     int consumer_count;
-    bool grouped, explicit, returns, cancels, hands_off;
+    bool grouped, checkpointed, explicit, returns, cancels, hands_off;
     atomic_uint taken;
 };
 
@@ -96,7 +97,7 @@ static struct flow flows[MAX_FLOWS];
 static int sub_count, flow_count;
 static bool flowing;
 static atomic_int last_number, slow_ms;
-static atomic_bool hurried, unreliable, closing, finished;
+static atomic_bool hurried, unreliable, failing, closing, finished;
 
 static long long now_us(void)
 {
@@ -549,6 +550,13 @@ static bool fails_for_now(const struct subscription *s, const evbus_event *event
     return fails;
 }
 
+static int fail_in_place(const struct subscription *s, const evbus_event *event)
+{
+    record("job %s %s %d fail 0", s->name, evbus_event_id(event), evbus_event_attempt(event));
+    record("end %s %s -1", s->name, evbus_event_id(event));
+    return -1;
+}
+
 static int on_event(evbus_sub *sub, evbus_event *event, void *user)
 {
     const struct subscription *s = user;
@@ -569,6 +577,8 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
     record("begin %s %s %s %s %s %d", s->name, evbus_event_id(event), evbus_event_type(event),
            or_dash(evbus_event_position(event)), or_dash(evbus_event_attr(event, "evbus.fence")),
            is_intact(event));
+    if (failing && s->checkpointed)
+        return fail_in_place(s, event);
     if (s->delay_ms && !hurried)
         poll(NULL, 0, s->delay_ms);
     if (!strcmp(s->action, "job") || !strcmp(s->action, "hang"))
@@ -704,6 +714,7 @@ static void subscribe(const char *words)
                        &step->bytes, &step->depth) == 5,
             words);
     s->grouped = strstr(words, " group=");
+    s->checkpointed = strstr(words, " durable=") || strstr(words, " leader=");
     record("subscribe %s", words);
     if (!strcmp(queue, "-")) {
         s->sub = evbus_subscribe(bus, pattern, words + used, on_event, s);
@@ -877,6 +888,8 @@ static bool run_command(void)
         hurried = true;
     else if (!strcmp(verb, "unreliable"))
         unreliable = true;
+    else if (!strcmp(verb, "fail") || !strcmp(verb, "recover"))
+        failing = !strcmp(verb, "fail");
     else
         require(!strcmp(verb, "close"), line);
     record("done %s", verb);

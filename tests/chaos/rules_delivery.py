@@ -42,7 +42,8 @@ def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
         if is_local(sub, event):
             owed = event.accepted_for(sub) and sub.created < event.at < run.snapshot
         else:
-            replayed = sub.options.get("from") == "all" and event.id in run.stored
+            has_aged = sub.created > run.archived and event.id in run.archive
+            replayed = sub.options.get("from") == "all" and event.id in run.stored and not has_aged
             owed = is_owed(run, event) and (event.at > sub.confirmed or replayed)
         if owed and (complete or event.at < newest.get(stream_of(sub, event), 0)):
             yield event

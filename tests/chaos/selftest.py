@@ -428,8 +428,15 @@ IN_HISTORY = ["journal 17.1 stored p.1:3 6000-3"]
 NOT_FOR_REDIS = unreported(-19, "the event was missed by Redis (the outbox is full)")
 NOT_FOR_OWN = unreported(-19, "the event was missed by the subscription to t.*, u (a full backlog)")
 FULL_BACKLOG = subscribe("p.1", "own", "size=1") + call("p.1", 2.1, "own", 1) + call("p.1", 3.1, "own", 2)
+AGED = ["-stored p.1:1", "journal 4 snapshot", "journal 4 stored p.1:1 2000-1", "journal 4 stored p.1:2 3000-2",
+        "journal 4.1 archive", "journal 5 trimmed 0 3000-2"]
+FAILED = ["-durable p.1:2", *call("c.1", 3.1, "durable", 2, result=-1)]
 DEFAULTS_CASES: list[tuple[str, list[str], str]] = [
     ("a good run with defaults", DEFAULTS, ""),
+    ("a read event ages", DEFAULTS + AGED, ""),
+    ("an unread one does", DEFAULTS + AGED + ["-durable p.1:1", gap(1, 2.5, "trimmed")], "durable-delivery"),
+    ("a failed event is skipped", DEFAULTS + FAILED, "durable-delivery"),
+    ("it is retried", DEFAULTS + FAILED + call("c.1", 5, "durable", 2), ""),
     ("defaults let an event expire", DEFAULTS + unreported(2) + HANDLED_LOCALLY + ["p.1 7 report p.1:3 3 -3 -"],
      "accepted-is-kept outcomes-are-reported"),
     ("defaults lose an event in a failover", DEFAULTS + LOST, "acknowledged-is-kept accepted-is-kept"),
