@@ -28,6 +28,7 @@ SHARED_KINDS = ("durable", "leader", "group", "claim")
 CONFLICT_WARNINGS = {"key": "members use both key=|the backlog was queued with key=",
                      "group.reclaim": "members reclaim events after both"}
 OVERFLOW_WARNING = r"(\S+): \d+ events? will be redelivered, .* overflowed the outbox"
+NAME_WARNING = r"(\S+): durable: the name is in use by \S+, whose lease lasts another (\d+) ms"
 LOSS_WARNING = "Redis has lost up to|Redis has no record of this bus"
 
 
@@ -66,6 +67,7 @@ class Process:
     gaps: list[Gap] = field(default_factory=list)
     leader_changes: list[tuple[float, dict[str, Any]]] = field(default_factory=list)
     refusals: list[str] = field(default_factory=list)
+    foreign_leases: list[tuple[str, Span]] = field(default_factory=list)  # on the durable name of each pattern
     ticks: list[float] = field(default_factory=list)
     healthy: list[float] = field(default_factory=list)  # the ticks at which the health report said so
     stalls: list[Span] = field(default_factory=list)  # it was stopped, got no CPU time, or could not send
@@ -507,6 +509,8 @@ class ProcessReader(Reader):
                 self.process.conflicts.add((match[1], option))
         if match := re.search(OVERFLOW_WARNING, " ".join(words)):
             self.process.overflows.add(match[1])
+        if match := re.search(NAME_WARNING, " ".join(words)):
+            self.process.foreign_leases.append((match[1], (self.at, self.at + int(match[2]) / 1000)))
         if re.search(LOSS_WARNING, " ".join(words)):
             self.process.loss_reports.append(self.at)
 

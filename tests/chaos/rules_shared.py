@@ -133,7 +133,9 @@ def held_until(team: list[Subscription], call: Call) -> float:
 
 
 def without_lease(sub: Subscription) -> list[Span]:
-    """When a leader had lost its lease, other than by closing."""
+    """When a holder had lost its lease, other than by closing. A rollback can restore its predecessor's."""
+    if sub.kind == "durable":
+        return [span for pattern, span in sub.process.foreign_leases if pattern == sub.pattern]
     changes = [(at, change["change"]) for at, change in sub.process.leader_changes
                if change["name"] == sub.options.get("leader")]
     return [(at, min((later for later, then in changes if later > at and then == "gained"), default=inf))
