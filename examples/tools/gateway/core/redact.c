@@ -43,10 +43,3 @@ char *redact_gap(const struct access *access, const char *json)
     json_decref(gap);
     return text;
 }
-
-/* The type alone does not decide: game.player.dead is an ordinary event. */
-bool redact_is_private(const evbus_event *event)
-{
-    const char *suffix = strrchr(evbus_event_type(event), '.');
-    return suffix && strcmp(suffix, ".dead") == 0 && evbus_event_attr(event, "dead.group");
-}
