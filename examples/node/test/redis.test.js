@@ -136,7 +136,7 @@ test('a job that is being done when the bus closes is finished and does not come
 
 test('a durable subscription continues behind the last event that was handled', async () => {
   const shop = await open('shop');
-  const durable = { durable: 'ledger' };
+  const durable = { durable: 'sales' };
   const before = await open('office');
   const got = collect(before, 'sale', 2, durable);
   await before.connected();
