@@ -187,12 +187,16 @@ test('the pool runs jobs together, and acknowledges only finished ones', async (
   assert.deepEqual(left, ['bad']);
 });
 
-test('busy keys exclude the calls of one bus', async () => {
+test('a claim excludes the other calls of one bus', async () => {
   const rounds = `
     const bus = new Bus();
     await bus.connected(30000);
-    const compete = () => runExclusively('report', async () => console.log('won'));
-    for (let round = 0; round < 2; round++) await Promise.all(Array.from({ length: 20 }, compete));
+    for (let round = 0; round < 2; round++) {
+      let undecided = 20, decide;
+      const decided = new Promise((resolve) => (decide = () => --undecided === 0 && resolve()));
+      const work = () => (console.log('won'), decide(), decided); // after a release, a late call may win
+      await Promise.all(Array.from({ length: 20 }, () => runExclusively('report', work).then(decide)));
+    }
     await bus.close(30000);`;
   assert.deepEqual(await run(IMPORT, block('runExclusively'), rounds), { stdout: 'won\nwon\n', stderr: '' });
 });

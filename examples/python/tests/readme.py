@@ -215,19 +215,27 @@ asyncio.run(run_pool())
                 bus.wait(30)
                 self.assertEqual([job["id"] for job in bus.jobs("video.uploaded").result(30)["jobs"]], ["bad"])
 
-    def test_busy_keys_exclude_the_tasks_of_one_bus(self) -> None:
+    def test_a_claim_excludes_the_other_tasks_of_one_bus(self) -> None:
         setup = f"import asyncio, evbus\nbus = evbus.Bus('{self.redis.url}', redis_ping_timeout='30s')\n"
         rounds = """
+decided = set()
 async def work():
     print("won")
+    decided.add(asyncio.current_task())
+    while len(decided) < 20:  # after a release, a late call may win
+        await asyncio.sleep(0.001)
+async def compete():
+    await run_exclusively("report", work)
+    decided.add(asyncio.current_task())
 async def main():
     bus.wait(30)
     for _ in range(2):
-        await asyncio.gather(*(run_exclusively("report", work) for _ in range(20)))
+        decided.clear()
+        await asyncio.gather(*(compete() for _ in range(20)))
     await bus.aclose(30)
 asyncio.run(main())
 """
-        self.assertEqual(self.output(setup + block("busy = set()") + rounds), "won\nwon\n")
+        self.assertEqual(self.output(setup + block("def run_exclusively") + rounds), "won\nwon\n")
 
     def test_the_middleware_leaves_no_departed_client_subscribed(self) -> None:
         program = block("bus.lifespan") + block("StreamingResponse") + block("x-request-id")
