@@ -153,7 +153,7 @@ func (d *driver) run(ctx context.Context, command string, args []string) (any, e
 		return nil, nil
 	case "loop":
 		ctx, cancel := context.WithCancel(context.Background())
-		sub, err := d.bus.Listen(ctx, args[1], options(args[2:])...)
+		sub, err := d.bus.Listen(ctx, args[1], loopOptions(args[2:])...)
 		d.subs[args[0]] = subscription{sub, cancel}
 		if err != nil {
 			return nil, err
@@ -203,6 +203,17 @@ func options(pairs []string) (all []evbus.Option) {
 	for _, pair := range pairs {
 		key, value, _ := strings.Cut(pair, "=")
 		all = append(all, evbus.Set(key, value))
+	}
+	return all
+}
+
+// loopOptions leaves a group's concurrency to the goroutines that receive from its channel.
+func loopOptions(pairs []string) []evbus.Option {
+	all := options(pairs)
+	for _, pair := range pairs {
+		if strings.HasPrefix(pair, "group=") {
+			return append(all, evbus.Workers(1))
+		}
 	}
 	return all
 }
