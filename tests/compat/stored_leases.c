@@ -105,11 +105,11 @@ START_TEST(moved_checkpoints)
 }
 END_TEST
 
-/* The candidate misses the leader's farewell. After reconnecting, only the record of the release
- * saves it from waiting for a whole lease. */
+/* The candidate misses the leader's farewell, and waits again after reconnecting: a rollback could
+ * have hidden a later leader. A new process leads at once, from the checkpoint. */
 START_TEST(released_leases)
 {
-    struct child leader, candidate;
+    struct child leader, candidate, successor;
     setup(_i, false);
     start(&leader, first_kind, NO_TAKEOVER);
     start(&candidate, second_kind, NO_TAKEOVER);
@@ -122,8 +122,16 @@ START_TEST(released_leases)
 
     tell(&candidate, "publish task 2 2 0");
     ck_assert_int_gt(server_command(server, "CLIENT KILL TYPE pubsub"), 0);
-    ck_assert_int_gt(await(&candidate, NULL, "lead", 2, 2).fence, token);
+    await_count(server, "ZCARD evbus:leader-waiting:{0}:reports", 1);
+    ck_assert_int_eq(server_command(server, "HEXISTS " LEADER_KEY " owner"), 0);
+
+    start(&successor, second_kind, NO_TAKEOVER);
+    tell(&successor, "sub lead ok task leader=reports");
+    struct marks marks = await(&successor, NULL, "lead", 2, 2);
+    ck_assert_int_gt(marks.fence, token);
+    ck_assert_int_eq(marks.came[0], 0);
     finish(&candidate);
+    finish(&successor);
     teardown();
 }
 END_TEST
