@@ -480,7 +480,7 @@ async function controlsGroups() {
 async function cancelsAndRemoves() {
     publish('shop', 'cart.reminder', 1, '--delay', '30m');
     await view('scheduled');
-    await press(/^cart\.reminder/); // an expanded row pauses the list, but only until the view is left
+    await press(/^cart\.reminder/); // the pointer pauses the list, but only until the view is left
     await view('groups');
     publish('shop', 'cart.expiry', 1, '--delay', '3d');
     const absent = { type: 'cart.none', id: '01a2b0d9-8a3e-7ec0-a3ab-7cce3182bea9' };
@@ -613,6 +613,83 @@ async function tellsOfLargeEvents() {
     page = first;
 }
 
+// Runs a step on a page and a gateway of its own. `step` gets the options that select their keys.
+async function runApart(name, step) {
+    const [first, other] = [page, freePort()];
+    const keys = ['--set', `key.prefix=${name}:`];
+    const own = await startGuarded(other, ...keys);
+    await until('Redis is connected', async () => (await call(other, 'fleet/groups'))[0] === 200);
+    await open(other);
+    await step(keys);
+    await page.context().close();
+    await kill(own);
+    hosts.delete(`127.0.0.1:${other}`);
+    page = first;
+}
+
+// The suspended process stays connected, and its lease expires.
+const sparesABlockedDurable = () => runApart('blocked', async (keys) => {
+    const ledger = start('env', 'EVBUS_KEY_PREFIX=blocked:', 'EVBUS_LEASE_TTL=3s', built('beside/service'),
+        'handle', 'order.placed', 'durable=ledger');
+    await until('ledger is ready', () => ledger.log.includes('ready'));
+    await until('the name is held', () => JSON.parse(tool('durables', '--json', ...keys))[0]?.holder);
+    ledger.kill('SIGSTOP');
+    publish('shop', 'order.placed', 1, '--count', '3', ...keys);
+    publish('shop', 'page.clicked', 1, '--count', '50', ...keys);
+    await shows('#findings', '1 service not responding');
+    await shows('#findings li', /1 durable without a holder: ledger \(\d+ events of all types, .*may be blocked/);
+    equal(await texts('#findings code'), []);
+    await view('durables');
+    await shows('#durables-list tr', /^ledgerorder\.placedNo holder/);
+    await shows('#durables-list th', 'Lag (events, all types)');
+    await press('Remove durable ledger');
+    await shows('#confirm', 'one may still use this name');
+    await page.keyboard.press('Enter');
+    await kill(ledger);
+    await view('fleet');
+    await shows('#findings code', 'evbus durables delete ledger');
+});
+
+const refreshesExpandedJobs = () => runApart('expanded', async (keys) => {
+    const startMember = () =>
+        start('env', 'EVBUS_KEY_PREFIX=expanded:', built('beside/service'), 'handle', 'mail.send', 'group=mailers');
+    const stop = (child) => child.kill('SIGINT') && child.ended;
+    let member = startMember();
+    await until('the group exists', () => member.log.includes('ready'));
+    for (const [id, hash] of [['by-id', '#jobs?id=by-id'], ['listed', '#jobs?state=waiting']]) {
+        await stop(member);
+        publish('shop', 'mail.send', 1, '--id', id, ...keys);
+        await page.evaluate((text) => { location.hash = text; }, hash);
+        await press(/^mail\.send/);
+        await shows('#jobs-list pre', id);
+        if (id === 'listed') {
+            await page.hover('#jobs-list pre');
+            await shows('#jobs-list', 'Paused until you leave the list');
+        }
+        await page.mouse.move(0, 0);
+        member = startMember();
+        await until('the member runs', () => member.log.includes('ready'));
+        await shows('#jobs-list', id === 'listed' ? 'No waiting jobs' : "This event is in no group's queue");
+    }
+    await stop(member);
+});
+
+const reportsAFailedTrace = () => runApart('trace', async (keys) => {
+    const trace = (id) => page.evaluate((text) => { location.hash = `#trace?id=${text}`; }, id);
+    const answerWith = (answer) => page.route('**/api/events/trace?*', (route) => route.fulfill(answer));
+    publish('shop', 'order.placed', 1, '--correlation', 'known', ...keys);
+    await trace('unknown');
+    await shows('#trace-what', 'No event or job was found');
+    await trace('known');
+    await shows('#trace-what', '1 event of 1 service');
+    await answerWith({ body: 'no JSON' });
+    await shows('#trace-what', /^The lookup failed\. This is the result of \d\d:/);
+    await trace('unknown');
+    await shows('#trace-what', 'The lookup failed, so');
+    await answerWith({ json: { steps: [], metadata: { redisAvailable: true, jobsError: 'refused' } } });
+    await shows('#trace-what', 'The lookup was incomplete, so');
+});
+
 async function limitsTokens() {
     const file = join(folder, 'limited');
     const other = freePort();
@@ -708,7 +785,7 @@ async function curesFindings() {
     await followRemedy('1 group paused: billing of old.>');
     await followRemedy('at the backlog limit: billing of old.>');
     await followRemedy('no live member: billing of old.>', '--yes');
-    await followRemedy('not running: old', '--yes');
+    await followRemedy('without a holder: old', '--yes');
     await followRemedy('without a leader: old', '--yes');
 }
 
@@ -790,6 +867,8 @@ async function tellsOfAnOutage() {
     await fitsAt(400);
     await view('groups');
     await shows('#groups-list', 'Not available: ');
+    await page.evaluate("location.hash = '#trace?id=not-in-memory'");
+    await shows('#trace-what', 'The lookup failed, so');
     await view('gateway');
     redis = startRedis(redisPort);
     await shows('#redis h2', 'Redis is connected');
@@ -807,6 +886,12 @@ async function comesBackByItself() {
     gateway = await startGuarded(port);
     await page.locator('#cut').waitFor({ state: 'hidden' });
     await shows('#live-what', 'New events of > appear here');
+    await page.mouse.move(0, 0);
+    publish('shop', 'order.after', 1);
+    await shows('#live-events li:first-child', 'order.after');
+    await shows('#live-events li.gap', /^Disconnected at \d\d:\d\d:\d\d: events may be missing here/);
+    equal(await page.locator('#live-events li.gap').count(), 1);
+    await fitsAt(400);
 }
 
 async function tellsWhatIsLost() {
@@ -992,7 +1077,7 @@ const redisUrl = `redis://127.0.0.1:${redisPort}`;
 // Some steps suspend Redis or a service. No timeout may end that, however long the machine pauses.
 Object.assign(process.env, { EVBUS_REDIS_URL: redisUrl, EVBUS_REDIS_PING_TIMEOUT: '60s', EVBUS_REDIS_CONNECT_TIMEOUT: '60s',
     EVBUS_LEASE_TTL: '120s' });
-const steps = [eventSourceResumes,
+const steps = [eventSourceResumes, sparesABlockedDurable, refreshesExpandedJobs, reportsAFailedTrace,
     isHealthy, publishesByKeyboard, publishesOnceForADoubleClick, showsMarkupAsText, showsNoData, filters, pauses,
     showsTheWay, searchesFurther, staysAtTheSearch, showsAFanOut,
     leavesTheWheelToThePage, answersTheOperatorsQuestions, sortsAndFollowsFindings, keepsFocusAndDetails,

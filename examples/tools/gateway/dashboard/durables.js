@@ -1,5 +1,6 @@
 // durables.js - the view Durables and leaders: who holds each, and how far behind it is.
-import { answering, durableKey, fleet, holderOf, isIn, LAG_MS, nameOf, placeholder, pointsOf } from './fleet.js';
+import { answering, durableKey, fleet, haveAllAnswered, holderOf, isIn, LAG_MS, nameOf, placeholder, pointsOf }
+    from './fleet.js';
 import { duration, milliseconds, plural } from './text.js';
 import { act, badge, button, confirm, matching, narrowed, numeric, patch, post, soft, some, stateColumn, table, trend }
     from './view.js';
@@ -7,7 +8,8 @@ import { act, badge, button, confirm, matching, narrowed, numeric, patch, post, 
 async function remove({ name }) {
     const all = fleet.durables.data.filter((one) => one.kind === 'durable' && one.name === name);
     const lag = Math.max(...all.map((one) => one.lag_events));
-    if (!await confirm(`Remove durable ${name}?`, `This permanently deletes its checkpoint for ` +
+    const doubt = haveAllAnswered() ? '' : 'Not every service has responded, and one may still use this name. ';
+    if (!await confirm(`Remove durable ${name}?`, `${doubt}This permanently deletes its checkpoint for ` +
         `${some(all.map((one) => one.pattern ?? 'an unknown pattern'))}. If a service uses the name again, it does not ` +
         `resume there, and may skip up to ${plural(lag, 'event')}.`, 'Remove'))
         return undefined;
@@ -20,7 +22,7 @@ function stateOf(one) {
     const has = (state) => holderOf(one).some(isIn(state));
     const states = [has('stalled') && badge('bad', 'Stalled'), has('failing') && badge('bad', 'Failing'),
         one.trimmed && badge('bad', 'History trimmed'),
-        !one.holder && badge('warn', isLeader ? 'No leader' : 'Not running'),
+        !one.holder && badge('warn', isLeader ? 'No leader' : 'No holder'),
         one.holder && one.lag_ms >= LAG_MS && badge('warn', 'Lagging')].filter(Boolean);
     return states.length ? states : [badge('good', isLeader ? 'Elected' : 'Running')];
 }
@@ -33,7 +35,7 @@ const columns = (name, holder) => [
     [name, (one) => [one.name, soft(one.pattern ?? 'unknown pattern')]],
     stateColumn(stateOf),
     [holder, (one) => (one.holder ? nameOf(one.holder) : `None for ${duration(one.idle_ms)}`), 'wide'],
-    numeric('Lag (events)', (one) => one.lag_events, (events, one) => trend(events, pointsOf(durableKey(one)))),
+    numeric('Lag (events, all types)', (one) => one.lag_events, (events, one) => trend(events, pointsOf(durableKey(one)))),
     numeric('Lag (time)', (one) => one.lag_ms, milliseconds),
 ];
 

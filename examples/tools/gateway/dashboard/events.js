@@ -43,11 +43,17 @@ function eventRow(event) {
 
 // ---- live ----
 
-// The last `fresh` of the events `seen` are not in the list yet.
-const nothing = () => ({ seen: [], length: 0, fresh: 0, lost: 0, gap: '' });
+// The last `fresh` of the events `seen` are not in the list yet. A string among them describes an interruption.
+const nothing = () => ({ seen: [], length: 0, fresh: 0, lost: 0, gap: '', isSubscribed: false });
 const live = { ...nothing(), socket: null, type: '>', text: '', isPaused: false, state: '' };
 
 export const isLive = () => live.socket?.readyState === WebSocket.OPEN;
+
+/** @type {(entry: object | string) => boolean} */
+const isEvent = (entry) => typeof entry !== 'string';
+
+/** @type {(entry: object | string) => Element} */
+const liveRow = (entry) => (isEvent(entry) ? eventRow(entry) : make('li', { className: 'gap' }, entry));
 
 const hasText = (event) => !live.text || JSON.stringify(event).toLowerCase().includes(live.text);
 
@@ -58,16 +64,16 @@ const isInUse = () => byId('live-events').matches(
 function showLive() {
     const isHeld = live.isPaused || isInUse();
     const list = byId('live-events');
-    const found = live.seen.slice(live.seen.length - live.fresh).filter(hasText);
+    const found = live.seen.slice(live.seen.length - live.fresh).filter((entry) => !isEvent(entry) || hasText(entry));
     if (!isHeld && live.fresh) {
-        list.prepend(...found.slice(-SHOWN).reverse().map(eventRow));
+        list.prepend(...found.slice(-SHOWN).reverse().map(liveRow));
         while (list.children.length > SHOWN)
             list.lastChild.remove();
         list.scrollTop = 0;
         live.fresh = 0;
     }
     const reason = live.isPaused ? 'Paused' : 'Paused until you leave the list';
-    const held = isHeld ? `${reason}: ${plural(found.length, 'new event')}.` : '';
+    const held = isHeld ? `${reason}: ${plural(found.filter(isEvent).length, 'new event')}.` : '';
     const lost = live.lost ? `${plural(live.lost, 'event')} dropped: this page could not keep up.` : '';
     say('live-what', live.state);
     say('live-more', [held, lost, live.gap].filter(Boolean).join(' '));
@@ -90,12 +96,25 @@ function keep(event, length) {
     }
 }
 
+/** @type {(cause: string) => void} Marks the place in the list, once for each interruption. */
+function interrupt(cause) {
+    if (live.isSubscribed)
+        keep(`${cause} at ${time(Date.now())}: events may be missing here. Search the history for them.`, 0);
+    live.isSubscribed = false;
+}
+
 const messages = {
-    subscribed: ({ pattern }) => { live.state = `New events of ${pattern} appear here, newest first. Click the list to scroll it.`; },
+    subscribed: ({ pattern }) => {
+        live.isSubscribed = true;
+        live.state = `New events of ${pattern} appear here, newest first. Click the list to scroll it.`;
+    },
     event: ({ pattern, event }, length) => pattern === live.type && keep(event, length),
     lost: ({ data }) => { live.lost += data.count; },
     gap: ({ data }) => { live.gap = `Events may be missing: ${data.reason ?? data.cause}.`; },
-    error: ({ error }) => { live.state = `Denied: ${error}.`; },
+    error: ({ error }) => {
+        interrupt('Denied');
+        live.state = `Denied: ${error}.`;
+    },
 };
 
 const tell = (type, pattern) => isLive() && live.socket.send(JSON.stringify({ type, pattern }));
@@ -113,6 +132,7 @@ function connect() {
         messages[message.type]?.(message, data.length);
     };
     live.socket.onclose = async () => {
+        interrupt('Disconnected');
         live.state = 'Disconnected. Missed events are in the history.';
         const why = wasOpen ? null : await whyNotLive(live.type).catch(() => null);
         if (why)

@@ -69,8 +69,9 @@ function actionsOf(job) {
 
 // ---- the details of a job ----
 
-/** @type {WeakMap<Job, Element>} */
-const envelopes = new WeakMap();
+/** @type {Map<string, { element: Element, failedAt?: number }>} By reference, so that a refresh does not load them again. */
+const envelopes = new Map();
+window.addEventListener('hashchange', () => envelopes.clear());
 
 /** @type {(job: Job) => Promise<Element>} */
 async function loadEnvelope({ state, id, ref, type, group, group_type: groupType }) {
@@ -79,8 +80,10 @@ async function loadEnvelope({ state, id, ref, type, group, group_type: groupType
     const { jobs } = await scan({ state, type: !groupType || groupType === type ? type : undefined, group, id: letter ?? id,
         data: 'yes' }, MOST, (page) => !page.jobs.some((job) => job.ref === ref));
     const found = jobs.find((job) => job.ref === ref);
-    if (!found?.envelope)
-        return note(found ? 'The event is too large to show.' : 'The job has moved or finished.');
+    if (!found)
+        throw new Error('the job has moved or finished');
+    if (!found.envelope)
+        return note('The event is too large to show.');
     const { data, ...others } = JSON.parse(found.envelope, exact);
     const stored = facts([['Publisher', others.attrs?.['dead.source'] ?? others.source],
         ['Failed at', state === 'dead' && time(others.timestamp)]]);
@@ -89,14 +92,16 @@ async function loadEnvelope({ state, id, ref, type, group, group_type: groupType
 
 /** @type {(job: Job) => Node} */
 function envelopeOf(job) {
-    if (!envelopes.has(job)) {
-        envelopes.set(job, note('Loading …'));
-        loadEnvelope(job).catch((error) => note(`Not available: ${error.message}`, 'error')).then((element) => {
-            envelopes.set(job, element);
+    const known = envelopes.get(job.ref);
+    if (!known || known.failedAt < job.loadedAt) {
+        envelopes.set(job.ref, { element: known?.element ?? note('Loading …') });
+        loadEnvelope(job).then((element) => ({ element }),
+            (error) => ({ element: note(`Not available: ${error.message}`, 'error'), failedAt: Date.now() })).then((result) => {
+            envelopes.set(job.ref, result);
             render();
         });
     }
-    return envelopes.get(job).cloneNode(true);
+    return envelopes.get(job.ref).element.cloneNode(true);
 }
 
 /** @type {(job: Job) => any[]} */
@@ -143,12 +148,13 @@ function progressOf({ progress: { scanned, total } }) {
 }
 
 /** @type {(search: Search) => any[]} */
-function remarksOf({ data, limit, at, restMs }) {
+function remarksOf({ data, limit, at, restMs, isPaused }) {
     return [
         data?.more && make('p', { className: 'remark' }, `The first ${count(limit)} are listed and can be sorted. `,
             'The filter searches all. ', limit < MOST ? button(`List ${count(MOST)}`, null, () => reload(MOST)) : ''),
         data && restMs > STALE_MS &&
             make('p', { className: 'remark' }, `Result of ${time(at)}. `, button('Search again', null, () => reload())),
+        isPaused && note(`Paused until you leave the list: it shows the jobs of ${time(at)}.`, 'paused'),
     ];
 }
 
@@ -189,11 +195,11 @@ function showBar(state, selected) {
     select.hidden = !states[state]?.figure;
 }
 
-// Rows must not move under the pointer or the focus, or while one is being read.
+// Rows must not move under the pointer or the focus.
 /** @type {(view: string) => boolean} */
 function isHeld(view) {
     const hover = matchMedia('(hover: hover)').matches ? 'tbody:hover, ' : '';
-    return Boolean(byId(`${view}-list`).querySelector(`${hover}tbody :focus-visible, .details`));
+    return Boolean(byId(`${view}-list`).querySelector(`${hover}tbody :focus-visible`));
 }
 
 /** @type {(state: string, parameters: Record<string, string>) => Search} */
@@ -223,7 +229,7 @@ function absenceText(id, history = []) {
 
 /** @type {(id: string) => void} The rows follow the job even under the pointer. */
 function showId(id) {
-    const search = searchFor({ id }, () => Boolean(byId('jobs-list').querySelector('.details')));
+    const search = searchFor({ id }, () => false);
     showBar(null, null);
     showList('jobs', search, ['type', 'state'], ['age', 'attempts', 'next'], absenceText(id, search.data?.history));
 }

@@ -16,7 +16,7 @@ export const MOST = 1000; // the gateway's limit for a page
  *     correlation?: string, data?: 'yes' }} Query
  * @typedef {{ jobs: Job[], more: boolean, pages: number, history?: any[] | Error }} Result
  * @typedef {{ query: Query, limit: number, data: ?Result, error: string, progress: ?{ scanned: number, total: ?number },
- *     at: number, restMs: number, run: number, isDue: boolean }} Search
+ *     at: number, restMs: number, run: number, isDue: boolean, isPaused?: boolean }} Search
  */
 
 /** @type {?Search} */
@@ -99,6 +99,7 @@ export function searchFor(query, isHeld) {
     } else if (current.isDue && !isHeld()) {
         load(current, isHeld);
     }
+    current.isPaused = current.isDue;
     return current;
 }
 
@@ -110,5 +111,5 @@ export function reload(limit = current?.limit) {
 
 document.addEventListener('acted', () => reload());
 
-// A list that was left may be hours old, and an expanded row would keep it so.
+// A list that was left may be hours old.
 window.addEventListener('hashchange', () => { current = null; });

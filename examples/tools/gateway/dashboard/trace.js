@@ -10,7 +10,7 @@ import { button, keyed, link, note, patch, render } from './view.js';
  * @typedef {import('./search.js').Job} Job
  * @typedef {{ event: any, jobs: Job[], scheduled: boolean, depth: number }} Step
  * @typedef {{ id: string, steps: Step[], warnings: string[], opened: Set<string>, at: number,
- *     isLoading: boolean, timer?: number }} Trace
+ *     isLoading: boolean, hasFailed?: boolean, timer?: number }} Trace
  */
 
 const REST_MS = 2000;
@@ -20,7 +20,7 @@ const DEPTH_MOST = 8;
 /** @type {?Trace} */
 let current = null;
 
-/** @type {(id: string) => Promise<{ steps: Step[], warnings: string[] }>} */
+/** @type {(id: string) => Promise<{ steps: Step[], warnings: string[], hasFailed: boolean, at: number }>} */
 async function find(id) {
     const { steps, metadata } = await ask(`api/events/trace?${new URLSearchParams({ correlationId: id })}`, UNLIMITED, exact);
     const warnings = [reachText(metadata), metadata.historyError && `The history is missing: ${metadata.historyError}.`,
@@ -28,7 +28,8 @@ async function find(id) {
         metadata.warning && `${metadata.warning}.`,
         metadata.truncated && `The trace is too large to show in full: use "${command('history', '--trace', id)}".`];
     steps.forEach((step) => step.jobs.forEach((job) => { job.loadedAt = Date.now(); }));
-    return { steps, warnings: warnings.filter(Boolean) };
+    const hasFailed = steps.length === 0 && (Boolean(metadata.historyError) || !metadata.redisAvailable);
+    return { steps, warnings: warnings.filter(Boolean), hasFailed, at: Date.now() };
 }
 
 /** @type {(trace: Trace) => Promise<void>} */
@@ -38,8 +39,9 @@ async function load(trace) {
     const began = Date.now();
     trace.isLoading = true;
     clearTimeout(trace.timer);
-    const found = await find(trace.id).catch((error) => ({ warnings: [`The search failed: ${error.message}.`] }));
-    Object.assign(trace, found, { at: Date.now(), isLoading: false,
+    const found = await find(trace.id).catch((error) =>
+        ({ warnings: [`The search failed: ${error.message}.`], hasFailed: true, at: trace.steps.length ? trace.at : Date.now() }));
+    Object.assign(trace, found, { isLoading: false,
         timer: setTimeout(load, Math.max(REST_MS, REST_FACTOR * (Date.now() - began)), trace) });
     render();
 }
@@ -75,8 +77,12 @@ function rowOf({ event, jobs, depth, scheduled }, begin) {
         make('div', { className: 'jobs' }, ...jobs.map(jobOf))));
 }
 
-/** @type {(steps: Step[]) => string} */
-function summaryOf(steps) {
+/** @type {(trace: Trace) => string} */
+function summaryOf({ steps, warnings, hasFailed, at }) {
+    if (hasFailed && steps.length > 0)
+        return `The lookup failed. This is the result of ${time(at)}.`;
+    if (steps.length === 0 && warnings.length > 0)
+        return `The lookup ${hasFailed ? 'failed' : 'was incomplete'}, so this correlation id may still have events or jobs.`;
     if (steps.length === 0)
         return 'No event or job was found with this correlation id.';
     const services = new Set(steps.map(({ event }) => event.source)).size;
@@ -95,7 +101,7 @@ export function showTrace({ id = '' }) {
             load(current);
     }
     const { steps, warnings, at } = current;
-    say('trace-what', at ? summaryOf(steps) : id ? 'Searching …' : 'Enter a correlation id.');
+    say('trace-what', at ? summaryOf(current) : id ? 'Searching …' : 'Enter a correlation id.');
     patch('trace-events', ...steps.map((step) => rowOf(step, Date.parse(steps[0].event.timestamp))));
     patch('trace-notes', ...warnings.map((text) => note(text, 'error')), at && make('p', { className: 'remark' },
         `Result of ${time(at)}. Each event is shown under its cause. `,

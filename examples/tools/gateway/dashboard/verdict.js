@@ -6,6 +6,7 @@ import {
     durableKey,
     fleet,
     groupText,
+    haveAllAnswered,
     holderOf,
     isDegraded,
     isGuest,
@@ -44,7 +45,7 @@ function queryOf(view, items) {
     return [...new Set(items.flatMap(subjects[view]))].map((key) => ['only', key]);
 }
 
-/** @typedef {(item: any) => string[]} Remedy Returns advice, followed by the arguments of an evbus command. */
+/** @typedef {(item: any) => string[]} Remedy Returns advice, followed by the arguments of an evbus command, if any. */
 
 /** @type {(service: any) => string[] | undefined} Only the reason has the id of the event that is being retried. */
 function skipRemedy({ reason, subscriptions }) {
@@ -57,6 +58,10 @@ function skipRemedy({ reason, subscriptions }) {
     return ['Fix the handler, or discard the event with', 'durables', 'skip', ...separator, held.name, id];
 }
 
+/** @type {(deletion: Remedy) => Remedy} */
+const unlessBlocked = (deletion) => (one) =>
+    (haveAllAnswered() ? deletion(one) : ['Its process may be blocked: not every service has responded.']);
+
 /** @type {Record<string, Remedy>} */
 const remedies = {
     inspect: (one) => ['For details, run', 'services', one.node],
@@ -64,13 +69,15 @@ const remedies = {
     retry: (one) => ['Fix the cause, then run', 'dead', 'retry', '--all', '--type', one.type, '--group', one.group],
     fix: (one) => ['Fix the handler. For the reasons, run', 'jobs', '--type', one.type, '--group', one.group],
     raise: (one) => ['Add members, or raise the limit with', 'groups', 'limit', one.type, one.group, String(2 * one.limit)],
-    serve: (one) => ['Start a member, or delete a retired group and its jobs with', 'groups', 'delete', one.type, one.group],
+    serve: unlessBlocked((one) =>
+        ['Start a member, or delete a retired group and its jobs with', 'groups', 'delete', one.type, one.group]),
     resume: (one) => ['To resume, run', 'groups', 'resume', one.type, one.group],
-    start: (one) => ['Start its service, or delete a retired name with', `${one.kind}s`, 'delete', one.name],
+    start: unlessBlocked((one) => ['Start its service, or delete a retired name with', `${one.kind}s`, 'delete', one.name]),
 };
 
 /** @type {(remedy: string[]) => Element} */
-const remedyLine = ([advice, ...words]) => make('small', {}, ` ${advice} `, make('code', {}, command(...words)));
+const remedyLine = ([advice, ...words]) =>
+    make('small', {}, ` ${advice} `, words.length ? make('code', {}, command(...words)) : '');
 
 // One finding for all items of a kind: `title` gets their number, `describe` names one, and `remedy` gets the first.
 function finding(level, view, items, title, describe, remedy = undefined) {
@@ -200,14 +207,14 @@ export function isFallingBehind({ type, group, waiting, paused, members }) {
 
 function durableFindings() {
     const all = fleet.durables.data ?? [];
-    const lag = (one) => `${one.name} (${plural(one.lag_events, 'event')}, ${duration(one.lag_ms)} behind)`;
+    const lag = (one) => `${one.name} (${plural(one.lag_events, 'event')} of all types, ${duration(one.lag_ms)} behind)`;
     const free = (kind) => all.filter((one) => one.kind === kind && !one.holder);
     return [
         finding('bad', 'durables', all.filter((one) => one.trimmed),
             (n) => `History trimmed past ${plural(n, 'checkpoint')}`, (one) => one.name),
         finding('warn', 'durables', all.filter((one) => one.holder && one.lag_ms >= LAG_MS && !isReportedByHolder(one)),
             (n) => `${plural(n, 'durable')} lagging`, lag),
-        finding('warn', 'durables', free('durable'), (n) => `${plural(n, 'durable')} not running`, lag, remedies.start),
+        finding('warn', 'durables', free('durable'), (n) => `${plural(n, 'durable')} without a holder`, lag, remedies.start),
         finding('warn', 'durables', free('leader'), (n) => `${plural(n, 'election')} without a leader`, (one) => one.name,
             remedies.start),
     ];
