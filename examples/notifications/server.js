@@ -1,9 +1,9 @@
 // server.js - the application. It serves the page, signs a token for each user, and stores and publishes their messages.
-import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { createServer, get } from 'node:http';
 import { pipeline } from 'node:stream';
 import { text as readBody } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import jwt from 'jsonwebtoken';
 
 /** @typedef {import('node:http').IncomingMessage} Request */
@@ -16,6 +16,8 @@ import jwt from 'jsonwebtoken';
 const { GATEWAY_URL = '', SIGNING_KEY = '', PUBLISH_TOKEN = '', PORT = '3000', TOKEN_SECONDS = '300' } = process.env;
 const BODY_BYTES_MAX = 4096;
 const STORED_MESSAGES_MAX = 50;
+const PUBLISH_TIMEOUT_MS = 15000; // longer than the gateway waits for Redis
+const RETRY_MS = 2000;
 const USERS = [{ id: 1, name: 'Alice' }, { id: 2, name: 'Bob' }];
 
 /** @type {Map<string, Message[]>} the latest messages of each type, oldest first; a stand-in for your database */
@@ -50,6 +52,36 @@ function signToken(request, response, user) {
     respond(response, 200, jwt.sign(claims, SIGNING_KEY, { algorithm: 'HS256', expiresIn: Number(TOKEN_SECONDS) }));
 }
 
+/** @type {(type: string, message: Message) => Promise<void>} */
+async function publish(type, message) {
+    const query = new URLSearchParams({ confirm: 'yes', eventId: message.id });
+    const response = await fetch(`${GATEWAY_URL}/api/events/publish?${query}`, {
+        method: 'POST',
+        headers: { Authorization: `Bearer ${PUBLISH_TOKEN}` },
+        body: JSON.stringify({ type, payload: message }),
+        signal: AbortSignal.timeout(PUBLISH_TIMEOUT_MS),
+    });
+    const { error } = await response.json();
+    if (!response.ok)
+        throw new Error(`status ${response.status}: ${error}`);
+}
+
+/**
+ * Gives up only when the message is no longer stored. With a database, mark each message once it is confirmed, and call
+ * this for the unmarked ones when the application starts.
+ * @type {(type: string, message: Message) => Promise<void>}
+ */
+async function publishUntilConfirmed(type, message) {
+    while (stored.get(type)?.includes(message)) {
+        try {
+            return await publish(type, message);
+        } catch (error) {
+            console.error(`The gateway has not confirmed message ${message.id} (${error}). Retrying.`);
+        }
+        await sleep(RETRY_MS);
+    }
+}
+
 /** @type {UserRoute} */
 async function sendMessage(request, response, user) {
     if (Number(request.headers['content-length'] ?? Infinity) > BODY_BYTES_MAX)
@@ -60,20 +92,19 @@ async function sendMessage(request, response, user) {
     const text = form.get('text')?.trim();
     if (!text || (!recipient && form.get('to') !== 'all'))
         return respond(response, 400, 'Choose a recipient and enter a message.');
+    if (!/^[\w-]{1,64}$/.test(form.get('id') ?? ''))
+        return respond(response, 400, 'A message needs an id of at most 64 letters, digits and hyphens.');
 
-    // Store first: a page that connects just after the event must find the message when it loads its state.
+    // A page that got no response sends the same id again. The prefix keeps one user from taking another's ids.
+    const id = `${user.id}-${form.get('id')}`;
     const type = recipient ? typeOf(recipient) : 'news';
-    const message = { id: randomUUID(), timestamp: new Date().toISOString(), from: user.name, text };
-    stored.set(type, [...stored.get(type) ?? [], message].slice(-STORED_MESSAGES_MAX));
-
-    const published = await fetch(`${GATEWAY_URL}/api/events/publish?confirm=yes`, {
-        method: 'POST',
-        headers: { Authorization: `Bearer ${PUBLISH_TOKEN}` },
-        body: JSON.stringify({ type, payload: message }),
-    });
-    const { error } = await published.json();
-    if (!published.ok)
-        throw new Error(`publishing got status ${published.status}: ${error}`);
+    const earlier = stored.get(type) ?? [];
+    if (!earlier.some((message) => message.id === id)) {
+        // Store first: a page that connects just after the event must find the message when it loads its state.
+        const message = { id, timestamp: new Date().toISOString(), from: user.name, text };
+        stored.set(type, [...earlier, message].slice(-STORED_MESSAGES_MAX));
+        publishUntilConfirmed(type, message);
+    }
     respond(response, 201, `Sent to ${recipient?.name ?? 'everybody'}.`);
 }
 

@@ -61,7 +61,8 @@ await start('redis-server', ['--port', '0', '--unixsocket', socket, '--dir', fol
 
 const built = fileURLToPath(new URL('../../build/evbus-gateway', import.meta.url));
 const [, GATEWAY_URL] = await start(existsSync(built) ? built : 'evbus-gateway',
-    ['--listen', '127.0.0.1:0', '--url', `unix://${socket}`, '--tokens', tokens], /listening on (\S+)/);
+    ['--listen', '127.0.0.1:0', '--url', `unix://${socket}`, '--tokens', tokens, '--set', 'publish.dedup=10m'],
+    /listening on (\S+)/);
 
 Object.assign(process.env, { SIGNING_KEY, PUBLISH_TOKEN, GATEWAY_URL });
 await import('./server.js');

@@ -56,7 +56,7 @@ function startFeed(section, type) {
     function show(message) {
         const id = `${type}-${message.id}`;
         if (document.getElementById(id))
-            return; // the loaded messages and the stream can overlap
+            return; // the loaded messages and the stream can overlap, and the server may publish twice
 
         const older = [...list.querySelectorAll('li')].find(({ dataset }) => String(dataset.timestamp) <= message.timestamp);
         list.insertBefore(Object.assign(listItem(message), { id }), older ?? null);
@@ -82,18 +82,25 @@ function startFeed(section, type) {
     follow(type, ({ eventId, timestamp, data }) => show({ id: eventId, timestamp, ...data }), reload);
 }
 
+/** @type {{id: string, to: string, text: string} | undefined} keeps its id for another attempt, so it is stored once */
+let unconfirmed;
+
 /** @param {SubmitEvent} event */
 async function send(event) {
     event.preventDefault();
     const { to, text, button, result } = /** @type {HTMLFormElement} */ (event.target);
-    const body = new URLSearchParams({ to: to.value, text: text.value });
+    if (!unconfirmed || unconfirmed.to !== to.value || unconfirmed.text !== text.value)
+        unconfirmed = { id: window.crypto.randomUUID(), to: to.value, text: text.value };
+    const body = new URLSearchParams(unconfirmed);
 
     button.disabled = true;
     try {
         const response = await fetch('/messages', { method: 'POST', body });
-        result.value = response.status < 500 ? await response.text() : 'The server could not confirm the message.';
-        if (response.ok)
+        result.value = response.status < 500 ? await response.text() : 'The server could not confirm the message. Try again.';
+        if (response.ok) {
             text.value = '';
+            unconfirmed = undefined;
+        }
     } catch {
         result.value = 'The application is unreachable. Try again.';
     }

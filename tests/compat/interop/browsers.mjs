@@ -596,13 +596,45 @@ async function deadNetworkPathIsReplacedWithinNinetySeconds() {
 
 async function pageShowsItsMessagesWithoutGateway() {
     const sent = await fetch(`http://127.0.0.1:${applicationPort}/messages`,
-        { method: 'POST', headers: { cookie: 'example_user=1' }, body: new URLSearchParams({ to: '2', text: 'stored' }) });
+        { method: 'POST', headers: { cookie: 'example_user=1' }, body: new URLSearchParams({ id: 'a', to: '2', text: 'stored' }) });
     assert.equal(sent.status, 201);
     await kill(gateway);
 
     const page = await openPage(SITE_URL);
     await clickLogin(page, 'Bob');
     await waitFor(page, `[${textsOf('#own li p')}, ${textsOf('.status')}]`, [['stored'], ['', 'Nothing yet.']]);
+    await page.close();
+}
+
+// The gateway is still down. The page's first request arrives, but its response is lost.
+async function messageSentWithoutGatewayArrivesOnce() {
+    const page = await openPage(SITE_URL);
+    await clickLogin(page, 'Alice');
+    await waitFor(page, textsOf('h1'), ['Notifications for Alice']);
+    gateway = await startGateway();
+    await waitFor(page, COUNT_LOADS, 4); // the streams have positions, so the page loads nothing when they resume
+    await kill(gateway);
+
+    await page.evaluate(`{
+        const original = window.fetch;
+        window.fetch = async (url, options) => {
+            const response = await original(url, options);
+            if (options?.method !== 'POST')
+                return response;
+            window.fetch = original;
+            throw new Error('the response is lost');
+        };
+        document.forms[0].text.value = 'lunch';
+    }`);
+    await page.click('form button');
+    await waitFor(page, 'document.forms[0].result.value', 'The application is unreachable. Try again.');
+    await sendByForm(page, 'Everybody', 'lunch');
+    assert.equal(await page.evaluate(`fetch('/messages?type=news').then((response) => response.json()).then((all) => all.length)`), 1);
+
+    gateway = await startGateway();
+    await waitFor(page, textsOf('#news li p'), ['lunch']);
+    await sendByForm(page, 'Everybody', 'lunch');
+    await waitFor(page, textsOf('#news li p'), ['lunch', 'lunch']);
     await page.close();
 }
 
@@ -619,7 +651,7 @@ const steps = [exampleStartsItsOwnServers, usersConnectThroughNginx, messagesRea
     retriesBackOffToThirtySeconds, logoutEndsTheRetries, streamWithoutHistoryReloadsAndStaysOpen,
     slowClientsLearnOfLostEvents, streamThatSendsOnlyHeadersIsReplaced, positionalArgumentsStillResume,
     ...process.env.EVB_TEST_REAL_TIME ? [deadNetworkPathIsReplacedWithinNinetySeconds] : [],
-    pageShowsItsMessagesWithoutGateway, logsHaveNoSecrets];
+    pageShowsItsMessagesWithoutGateway, messageSentWithoutGatewayArrivesOnce, logsHaveNoSecrets];
 let passed = 0;
 
 process.on('SIGTERM', () => process.exit(1));

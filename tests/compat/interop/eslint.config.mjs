@@ -2,7 +2,7 @@
 import js from '@eslint/js';
 
 const readable = (...names) => Object.fromEntries(names.map((name) => [name, 'readonly']));
-const globals = readable('Blob', 'Buffer', 'console', 'fetch', 'process', 'setTimeout', 'structuredClone', 'URL',
+const globals = readable('AbortSignal', 'Blob', 'Buffer', 'console', 'fetch', 'process', 'setTimeout', 'structuredClone', 'URL',
     'URLSearchParams');
 const page = readable('AbortController', 'AbortSignal', 'document', 'Event', 'fetch', 'localStorage', 'location',
     'clearTimeout', 'matchMedia', 'performance', 'sessionStorage', 'setInterval', 'setTimeout', 'URL', 'URLSearchParams',
