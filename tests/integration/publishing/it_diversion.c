@@ -230,6 +230,47 @@ START_TEST(closing_counts_what_no_consumer_takes)
 }
 END_TEST
 
+START_TEST(closing_names_redis_for_diverted_events_that_it_has_lost)
+{
+    open_stalled(0);
+    publish(EACH, EVBUS_NO_WAIT);
+    must(evbus_flush(bus, SOON) == 0);
+    EXPECT_SOON(evbus_stat(bus, "echoes") >= EACH); /* the full backlog has refused them again */
+    log_watch(bus);
+    server_command(server, "FLUSHALL");
+    atomic_store(&is_held, 0);
+    ck_assert_int_ne(evbus_close(bus, SOON), EVBUS_ETIMEDOUT);
+
+    ck_assert_int_eq(log_count("was behind the history"), 0);
+    ck_assert_int_eq(log_count("wait for the events"), 0);
+    ck_assert_int_eq(log_count("Redis has not returned them"), 1);
+    ck_assert_int_eq(evbus_stat(bus, "dropped"), EACH - atomic_load(&handled));
+}
+END_TEST
+
+static bool close_times_out_with(const char *text)
+{
+    return evbus_close(bus, 0) == EVBUS_ETIMEDOUT && strstr(evbus_last_error(), text);
+}
+
+START_TEST(closing_says_whether_diverted_events_wait_for_the_handler_or_redis)
+{
+    open_stalled(0);
+    publish(EACH, EVBUS_NO_WAIT);
+    must(evbus_flush(bus, SOON) == 0);
+    server_command(server, "SAVE");
+    server_kill(server);
+    expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
+    EXPECT_SOON(close_times_out_with("waiting for a handler or queue consumer"));
+
+    atomic_store(&is_held, 0);
+    EXPECT_SOON(close_times_out_with("waiting for Redis"));
+    server_run(server);
+    must(evbus_close(bus, SOON) == 0);
+    ck_assert_int_eq(atomic_load(&handled), EACH);
+}
+END_TEST
+
 /* Otherwise a publisher could outrun the subscription until the history drops its events. */
 START_TEST(calls_wait_again_once_the_subscription_drains)
 {
@@ -309,6 +350,8 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, diversion_outlasts_an_outage, 120);
     suite_add(suite, NULL, closing_waits_for_diverted_events, 120);
     suite_add(suite, NULL, closing_counts_what_no_consumer_takes, 120);
+    suite_add(suite, NULL, closing_names_redis_for_diverted_events_that_it_has_lost, 120);
+    suite_add(suite, NULL, closing_says_whether_diverted_events_wait_for_the_handler_or_redis, 120);
     suite_add(suite, NULL, calls_wait_again_once_the_subscription_drains, 120);
     suite_add_loop(suite, NULL, event_that_the_history_cannot_bring_is_reported, 120, 3);
     suite_add_loop(suite, NULL, calls_fail_before_the_history_would_trim_diverted_events, 120, 2);
