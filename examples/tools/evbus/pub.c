@@ -271,6 +271,12 @@ static int wait_below(struct pub *pub, int64_t limit)
     return waiting < limit ? CLI_OK : give_up(pub, waiting);
 }
 
+/* The description of EVBUS_EREMOTE is about requests. */
+static const char *error_text(int error)
+{
+    return error == EVBUS_EREMOTE ? "refused by Redis" : evbus_strerror(error);
+}
+
 static void print_report(struct pub *pub, const evbus_event *event)
 {
     const char *id = evbus_event_id(event);
@@ -281,7 +287,7 @@ static void print_report(struct pub *pub, const evbus_event *event)
     if (!pub->cli->json) {
         printf("%s", outcome_name(outcome));
         if (error)
-            printf(": %s", evbus_strerror(error));
+            printf(": %s", error_text(error));
         if (receivers == EVBUS_DUPLICATE)
             printf(", duplicate");
         if (receivers >= 0)
@@ -294,7 +300,7 @@ static void print_report(struct pub *pub, const evbus_event *event)
     json_t *report = json_pack("{ss ss ss so so}", "type", evbus_event_type(event), "eventId", id,
                                "outcome", outcome_name(outcome), "receivers",
                                receivers >= 0 ? json_integer(receivers) : json_null(), "error",
-                               error ? json_string(evbus_strerror(error)) : json_null());
+                               error ? json_string(error_text(error)) : json_null());
     print_json_take(stdout, report);
 }
 

@@ -45,6 +45,8 @@ START_TEST(pub_wait_fails_if_nobody_has_the_event)
 {
     ck_assert_int_eq(server_command(server, "ACL SETUSER default resetkeys"), 0);
     expect_end(shell("evbus pub -W 60 --wait a"), 1, "has not stored the event");
+    expect_end(shell("evbus pub -W 60 --wait a >&2"), 1, "failed: refused by Redis");
+    expect_end(shell("evbus pub -W 60 --wait --json a >&2"), 1, "\"refused by Redis\"");
     expect_end(shell("evbus -X history.enabled=no pub -W 60 --wait a"), 0, "");
 }
 END_TEST
