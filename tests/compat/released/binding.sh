@@ -55,6 +55,8 @@ node)
     last_test="import { test as last } from 'node:test';
         last('the process ends', () => void globalThis.setTimeout(process.exit, 3000).unref());"
     run() { # the timeout also applies to each file as a whole
+        # Without its upgrade step, this group runs an earlier test's event, and its test fails at random.
+        sed -i "/^for (const options/s/group: 'workers'/&, from: 'now'/" test/signals.test.js || return
         sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d; /(toValue(/d" \
             test/local.test.js && remove_unchanged && echo "$last_test" | tee -a test/*.test.js >/dev/null &&
             echo '{"type": "module"}' >test/package.json &&
@@ -118,21 +120,20 @@ remove_unchanged() { # in the package; nothing if a file that others use has cha
     done
 }
 
-listed() { # listed [RUNS]: the entries for this run, as NAME|STEP
-    sed -nE "s/^(${1:-both|racy|$kind}) +$language +(.*) \\| /\\2|/p" "$exceptions"
+listed() { # the entries for this run, as NAME|STEP
+    sed -nE "s/^(both|$kind) +$language +(.*) \\| /\\2|/p" "$exceptions"
 }
 
 run_tests() {
-    local status failures may_fail must_fail problems
+    local status failures must_fail problems
     (cd "$package" && run) >"$work/log" 2>&1
     status=$?
     failures=$(sed -nE "s/$failure/\\1/p" "$work/log")
-    may_fail=$(listed | cut -d'|' -f1)
-    must_fail=$(listed "both|$kind" | cut -d'|' -f1)
+    must_fail=$(listed | cut -d'|' -f1)
     problems=$(
         grep -qE "$end" "$work/log" || echo 'The tests did not run to their end.'
         [ "$status" = 0 ] || [ -n "$failures" ] || echo "The tests ended with status $status."
-        grep -vxFe "$may_fail" -e '' <<<"$failures" | sed 's/^/Failed: /'
+        grep -vxFe "$must_fail" -e '' <<<"$failures" | sed 's/^/Failed: /'
         grep -vxFe "$failures" -e '' <<<"$must_fail" | sed "s|^|Listed in $exceptions, but did not fail: |"
     )
     if [ -n "$problems" ]; then
