@@ -37,14 +37,15 @@ function readOptions({ ack = 'auto', concurrency, ...options }, hasHandler, { qu
     names.some((name) => options[name] !== undefined);
   const isManual = ack === 'manual';
 
-  if (has('group')) options.size ??= Math.ceil(concurrency ?? 1);
-  else options.size ??= queueSize; // or the library would raise it to twice the concurrency
+  // Without a size, the library raises the limit to twice the concurrency, and adapts a group's to its handler.
+  options.size ??= has('group') ? undefined : queueSize;
+  const adapts = has('group') && !has('size');
   const retriesInPlace = has('retries') && !has('group');
   const isPaced = hasHandler || isManual || retriesInPlace || has('claim', 'leader') || poll !== undefined;
-  concurrency = Math.ceil(concurrency ?? (isPaced ? 1 : LOOPS));
-  const isTight = Number(options.size) < ROOMY;
+  const key = options.key ?? ((concurrency ?? (isPaced ? 1 : LOOPS)) > 1 ? 'none' : undefined);
+  concurrency = Math.ceil(concurrency ?? (isPaced || adapts ? 1 : LOOPS));
+  const isTight = adapts || Number(options.size) < ROOMY;
   const batch = hasHandler && !isManual && concurrency === 1 && !isTight ? BATCH : undefined;
-  const key = options.key ?? (concurrency > 1 ? 'none' : undefined);
 
   return {
     // The concurrency comes first, so that an error does not blame the size that was derived from it.

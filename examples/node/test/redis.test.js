@@ -109,6 +109,33 @@ test('a job in whose midst a loop was left comes again, unless it was acknowledg
   await bus.flush();
 });
 
+for (const form of ['handler', 'loop']) {
+  test(`a worker's ${form} prefetches jobs, and starts one at a time`, async () => {
+    const [worker, client] = [await open('worker'), await open('client')];
+    const [type, options] = [`thumbnail.${form}`, { group: 'resizers' }];
+    const seen = [];
+    let finish;
+    const finished = new Promise((resolve) => (finish = resolve));
+    const run = ({ data }) => (seen.push(data), finished);
+    const jobs = form === 'loop' ? worker.subscribe(type, options) : worker.on(type, run, options);
+    const loop = async () => {
+      for await (const job of jobs) await run(job);
+    };
+    if (form === 'loop') loop();
+    await jobs.ready();
+
+    try {
+      for (const n of [1, 2, 3]) await client.publishConfirmed(type, n);
+      await until(() => seen.length > 0 && jobs.stats().queued > 0);
+      assert.deepEqual(seen, [1]);
+    } finally {
+      finish();
+    }
+    await until(() => seen.length === 3);
+    assert.deepEqual(seen, [1, 2, 3]);
+  });
+}
+
 test('a job that is being done when the bus closes is finished and does not come again', async () => {
   const [first, second] = [await open('first'), await open('second')];
   const seen = [];
