@@ -6,6 +6,7 @@
 #include "correlation.h"
 #include "envelope.h"
 #include "fleet.h"
+#include "outline.h"
 #include "publisher.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,7 +14,6 @@
 #include <time.h>
 
 enum { LIMIT_MAX = 1000, ANSWER_MAX = 8 << 20 };
-enum { BODY_FLAGS = JSON_REJECT_DUPLICATES | JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL };
 
 void time_text(char *text, size_t room)
 {
@@ -256,32 +256,10 @@ static void publish(struct request *request, json_t *body)
     evbus_event_unref(event);
 }
 
-/* jansson refuses numbers beyond the range of a double. Their values are not needed, so this parses
- * a copy with the first two of each run of digits, which is valid if and only if the text is. */
-static json_t *load_with_short_numbers(const char *text, size_t length, json_error_t *error)
-{
-    char *copy = malloc(length);
-    size_t used = 0;
-    for (const char *at = text; copy && at < text + length;) {
-        size_t digits = strspn(at, "0123456789");
-        size_t kept = digits > 1 ? 2 : 1;
-        if (*at == '"')
-            kept = (size_t)(member_skip_string(at) - at);
-        memcpy(copy + used, at, kept);
-        used += kept;
-        at += digits ? digits : kept;
-    }
-    json_t *json = copy ? json_loadb(copy, used, BODY_FLAGS, error) : NULL;
-    free(copy);
-    return json;
-}
-
 void api_publish(struct request *request)
 {
     json_error_t error;
-    json_t *body = json_loadb(request->body.bytes, request->body.length, BODY_FLAGS, &error);
-    if (!body && json_error_code(&error) == json_error_numeric_overflow)
-        body = load_with_short_numbers(request->body.bytes, request->body.length, &error);
+    json_t *body = outline_load(request->body.bytes, request->body.length, &error);
     if (!body)
         request_refuse(request, 400, "the body is not JSON: line %d, column %d: %s", error.line,
                        error.column, error.text);
