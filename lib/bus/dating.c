@@ -2,7 +2,7 @@
  * dating.c - corrects events that were published before the server's clock was known. Publishing
  * does not wait for that clock, and uses this machine's instead. Before such an event is sent, a
  * request gets its deadline on the server's clock, and an event that is not yet due there is
- * scheduled. If the clocks agree, or memory runs out, nothing changes. Loop only.
+ * scheduled. If memory runs out, nothing changes. Loop only.
  */
 #include "bus/dating.h"
 #include "base/alloc.h"
@@ -36,12 +36,10 @@ static struct evb_item *correct_deadline(const struct evb_partition *part, struc
 {
     const evbus_event *event = item->event;
     struct evb_exchange *exchange = event->exchange;
-    if (!exchange->reply_to.ptr || exchange->deadline_ms == INT64_MAX || exchange->elsewhere_ms)
+    if (!exchange->reply_to.ptr || exchange->deadline_ms == INT64_MAX ||
+        exchange->server_deadline_ms)
         return item;
-    int64_t ahead_ms = evb_server_clock_ahead_ms(&part->redis.recovery.clock);
-    if (ahead_ms >= 0)
-        return item;
-    exchange->elsewhere_ms = -ahead_ms;
+    evb_bus_export_deadline(part, exchange);
     struct evb_item *copy = encode_copy(
         part, item, evb_forms_of(&part->bus->forms, event->type.ptr, event->type.length));
     return copy ? replace(item, copy) : item;

@@ -42,6 +42,8 @@ static const unsigned char slot_kinds[EVB_SLOT_COUNT] = {
     [EVB_SLOT_EXACT_SOURCE] = EVB_KIND_STRING,
     [EVB_SLOT_PACKED_ATTRS] = EVB_KIND_STRING,
     [EVB_SLOT_CAUSE] = EVB_KIND_STRING,
+    [EVB_SLOT_TIMEOUT] = EVB_KIND_NUMBER,
+    [EVB_SLOT_SERVER_DEADLINE] = EVB_KIND_NUMBER,
 };
 
 /* A bus's id: this library has written the envelope. */
@@ -430,6 +432,13 @@ static void take_deadline(struct evb_scan_value *value, int64_t *deadline_ms)
     *deadline_ms = unix_us < LONG_PAST_US ? 1 : unix_us / 1000;
 }
 
+/* 0: it is absent, or not a positive whole number. */
+static int64_t read_positive(const struct evb_scan_value *value)
+{
+    int64_t number;
+    return value->kind && read_whole(value, &number) && number > 0 ? number : 0;
+}
+
 /* An inbox is any key.prefix, "inbox:" and a name. */
 static bool names_inbox(const struct evb_scan_value *value)
 {
@@ -449,6 +458,10 @@ static int take_exchange(struct evb_scan *scan)
     int error = 0;
     if ((scan->ours || names_inbox(reply_to)) && take_address(reply_to, &found.reply_to))
         take_deadline(&scan->slots[EVB_SLOT_DEADLINE], &found.deadline_ms);
+    if (found.deadline_ms != INT64_MAX) { /* retrying a dead letter removes only `deadline` */
+        found.timeout_ms = read_positive(&scan->slots[EVB_SLOT_TIMEOUT]);
+        found.server_deadline_ms = read_positive(&scan->slots[EVB_SLOT_SERVER_DEADLINE]);
+    }
     if (may_be_reply && take_address(&scan->slots[EVB_SLOT_IN_REPLY_TO], &found.in_reply_to))
         take_refusal(&scan->slots[EVB_SLOT_ERROR], &found.error);
     for (int slot = EVB_SLOT_REPLY_TO; slot <= EVB_SLOT_ERROR && !error; slot++)

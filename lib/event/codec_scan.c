@@ -52,6 +52,8 @@ static const struct key {
     {NAMED(EVB_OWN_KEY "source"), EVB_SLOT_EXACT_SOURCE},
     {NAMED(EVB_OWN_KEY "attrs"), EVB_SLOT_PACKED_ATTRS},
     {NAMED(EVB_CAUSE_KEY), EVB_SLOT_CAUSE},
+    {NAMED(EVB_OWN_KEY "timeout"), EVB_SLOT_TIMEOUT},
+    {NAMED(EVB_OWN_KEY "deadline"), EVB_SLOT_SERVER_DEADLINE},
 };
 
 struct evb_text evb_scan_key(const struct evb_scan *scan, enum evb_scan_slot slot)

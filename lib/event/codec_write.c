@@ -41,6 +41,21 @@ static void put_number(struct evb_buf *out, uint64_t value)
     put(out, first, (size_t)(text + sizeof text - first));
 }
 
+static void put_deadline(struct evb_buf *out, const struct evb_exchange *exchange)
+{
+    int64_t server_deadline_ms = exchange->server_deadline_ms;
+    put_text(out, ",\"deadline\":");
+    put_number(out, (uint64_t)(exchange->deadline_ms + exchange->elsewhere_ms));
+    if (exchange->timeout_ms > 0) {
+        put_text(out, ",\"" EVB_OWN_KEY "timeout\":");
+        put_number(out, (uint64_t)exchange->timeout_ms);
+    }
+    if (server_deadline_ms > 0) {
+        put_text(out, ",\"" EVB_OWN_KEY "deadline\":");
+        put_number(out, (uint64_t)server_deadline_ms);
+    }
+}
+
 static void put_exchange(struct evb_buf *out, const struct evb_exchange *exchange)
 {
     const struct {
@@ -55,10 +70,8 @@ static void put_exchange(struct evb_buf *out, const struct evb_exchange *exchang
         put_text(out, texts[i].key);
         evb_json_quote(out, texts[i].text->ptr, texts[i].text->length);
     }
-    if (exchange->reply_to.ptr && exchange->deadline_ms != INT64_MAX) {
-        put_text(out, ",\"deadline\":");
-        put_number(out, (uint64_t)(exchange->deadline_ms + exchange->elsewhere_ms));
-    }
+    if (exchange->reply_to.ptr && exchange->deadline_ms != INT64_MAX)
+        put_deadline(out, exchange);
 }
 
 static void put_attr(struct evb_buf *out, const struct evb_attr *attr)
@@ -232,7 +245,7 @@ size_t evb_codec_size(const evbus_event *event)
         size += (size_t)event->attrs[i].name.length + event->attrs[i].value.length + 6;
     if (event->exchange)
         size += (size_t)event->exchange->reply_to.length + event->exchange->in_reply_to.length +
-                event->exchange->error.length + 80;
+                event->exchange->error.length + 160;
     if (event->has_cause)
         size += sizeof ",\"" EVB_CAUSE_KEY "\":\"\"" + strlen(evb_event_cause_id(event));
     size_t data = event->data.length;

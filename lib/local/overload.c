@@ -39,8 +39,12 @@ struct run {
     atomic_bool has_replied;
 };
 
+/* The event's time is by the requester's clock, and the program may have set it. It counts only if
+ * the request does not state its timeout. */
 static int64_t waited_ms_of(const evbus_event *request)
 {
+    if (request->exchange->timeout_ms > 0)
+        return evb_max(request->exchange->timeout_ms - evb_event_time_left_ms(request), 0);
     return (evb_clock_us() - evbus_event_time_us(request)) / 1000;
 }
 

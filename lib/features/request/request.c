@@ -407,8 +407,11 @@ static int address(const struct evb_partition *part, evbus_event *event, int64_t
         return evbus_last_code();
     exchange->reply_to =
         (struct evb_text){evb_event_keep(event, part->inbox, length), (uint32_t)length};
-    if (timeout_ms >= 0)
-        evb_bus_set_deadline(part, exchange, timeout_ms);
+    if (timeout_ms >= 0) {
+        exchange->timeout_ms = timeout_ms;
+        exchange->deadline_ms = evb_clock_us() / 1000 + timeout_ms;
+        evb_bus_export_deadline(part, exchange);
+    }
     if (!exchange->reply_to.ptr) {
         evb_event_drop(event, exchange);
         return evbus_last_code();

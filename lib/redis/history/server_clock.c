@@ -82,6 +82,17 @@ void evb_server_clock_init(struct evb_server_clock *clock)
     *clock = (struct evb_server_clock){.lock = PTHREAD_MUTEX_INITIALIZER};
 }
 
+/* The clocks are assumed to agree until a barrier contradicts that. */
+static void update_likely_offset(struct evb_server_clock *clock,
+                                 const struct evb_clock_sample *sample, int64_t suspended_ms)
+{
+    int64_t offset_ms = evb_server_clock_is_known(clock)
+                            ? atomic_load(&clock->likely_offset_ms)
+                            : evb_clock_us() / 1000 - evb_clock_boot_ms();
+    atomic_store(&clock->likely_offset_ms, clamp(offset_ms, least_offset_ms(sample) - suspended_ms,
+                                                 most_offset_ms(sample) - suspended_ms));
+}
+
 /* The estimate changes only as far as a barrier contradicts it, so a slow reply does no harm. */
 void evb_server_clock_update(struct evb_server_clock *clock, int64_t server_ms, int64_t asked_ms,
                              struct evb_position last)
@@ -93,6 +104,7 @@ void evb_server_clock_update(struct evb_server_clock *clock, int64_t server_ms, 
     if (clock->count &&
         most_offset_ms(&sample) < least_offset_ms(&clock->samples[clock->count - 1]))
         atomic_store(&clock->peak_ms, evb_server_clock_latest_ms(clock));
+    update_likely_offset(clock, &sample, suspended_ms);
     atomic_store(&clock->boot_offset_ms, most_offset_ms(&sample) - suspended_ms);
     pthread_mutex_lock(&clock->lock);
     roll_back(clock, last);
@@ -165,6 +177,15 @@ int64_t evb_server_clock_ahead_ms(const struct evb_server_clock *clock)
         return 0;
     int64_t ahead_ms = evb_clock_us() / 1000 - evb_server_clock_now_ms(clock);
     return llabs(ahead_ms) < AGREE_MS ? 0 : ahead_ms;
+}
+
+int64_t evb_server_clock_skew_ms(const struct evb_server_clock *clock)
+{
+    if (!evb_server_clock_is_known(clock))
+        return 0;
+    int64_t server_ms = evb_clock_boot_ms() + atomic_load(&clock->likely_offset_ms);
+    int64_t skew_ms = evb_clock_us() / 1000 - server_ms;
+    return llabs(skew_ms) < AGREE_MS ? 0 : skew_ms;
 }
 
 int64_t evb_server_clock_age_ms(struct evb_server_clock *clock, struct evb_position at)

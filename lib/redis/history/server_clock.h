@@ -23,6 +23,8 @@ struct evb_clock_sample {          /* of one barrier */
 struct evb_server_clock {
     /* atomic: the server's time minus the boot clock, never too low; 0: unknown */
     _Atomic int64_t boot_offset_ms;
+    /* atomic: the same difference, as the best estimate instead of a bound */
+    _Atomic int64_t likely_offset_ms;
     /* atomic: the latest time that the server can have shown before a step back; 0: no such step */
     _Atomic int64_t peak_ms;
 
@@ -57,6 +59,8 @@ int64_t evb_server_clock_now_ms(const struct evb_server_clock *clock);
 int64_t evb_server_clock_latest_ms(const struct evb_server_clock *clock);
 /* How far this machine's Unix time is ahead of the server's. 0: they agree, or it is unknown. */
 int64_t evb_server_clock_ahead_ms(const struct evb_server_clock *clock);
+/* The same by the best estimate. A slow barrier lowers the figure above, but not this one. */
+int64_t evb_server_clock_skew_ms(const struct evb_server_clock *clock);
 /* How long ago the event at this position was stored. After a step, the time in a position does not
  * show that, but the barriers before and after the position limit the error. */
 int64_t evb_server_clock_age_ms(struct evb_server_clock *clock, struct evb_position at);

@@ -322,12 +322,13 @@ static void count_refusal(evbus_event *reply, int error, void *count)
     atomic_fetch_add((atomic_int *)count, error == EVBUS_EREMOTE);
 }
 
-/* The server is ahead, so the deadline on the wire must be later than the requester's own. */
+/* The server is ahead, so the deadline on the wire must be later than the requester's own. A
+ * responder without history shows it unchanged. */
 START_TEST(a_request_before_connecting_gets_the_servers_deadline)
 {
     atomic_int replies = 0;
     begin(-STEP_S);
-    evbus *responder = server_bus(server, NULL);
+    evbus *responder = server_bus(server, "history.enabled", "no", NULL);
     must_subscribe(responder, "t.n", NULL, note_deadline, responder);
     evbus *bus = open_unconnected(_i);
     evbus_event *request = evbus_event_new("t.n");

@@ -149,7 +149,8 @@ START_TEST(size_is_enough)
                                              .in_reply_to = text,
                                              .error = {longest, EVB_REFUSAL_MAX},
                                              .deadline_ms = 1};
-    event->exchange->deadline_ms = INT64_MAX - 1;
+    event->exchange->deadline_ms = event->exchange->timeout_ms = INT64_MAX - 1;
+    event->exchange->server_deadline_ms = INT64_MAX - 1;
     for (uint32_t i = 0; i < EVB_ATTR_MAX; i++) {
         char name[16];
         snprintf(name, sizeof name, "%u", i);

@@ -9,6 +9,8 @@ enum { TIMEOUT = 5000, RUN = 200, NEEDED = 2 * RUN + 100 };
 static int64_t now_ms = 1000000000;
 static struct evb_overload *_Atomic responder, *_Atomic neighbour;
 static int warnings;
+static bool states_timeout = true; /* as this library does, but not every client */
+static int64_t backdated_ms;       /* of the event's time */
 
 static int64_t read_clock(void)
 {
@@ -25,6 +27,8 @@ static void end(void)
     evb_overload_unref(atomic_exchange(&responder, NULL));
     evb_overload_unref(atomic_exchange(&neighbour, NULL));
     warnings = 0;
+    states_timeout = true;
+    backdated_ms = 0;
     evb_clock_set(NULL, NULL);
 }
 
@@ -33,7 +37,8 @@ static evbus_event *request_with(int64_t left_ms)
     evbus_event *request = evbus_event_new("price.get");
     request->exchange = evb_event_exchange(request);
     request->exchange->deadline_ms = now_ms + left_ms;
-    request->time_us = (now_ms + left_ms - TIMEOUT) * 1000;
+    request->exchange->timeout_ms = states_timeout ? TIMEOUT : 0;
+    request->time_us = (now_ms + left_ms - TIMEOUT - backdated_ms) * 1000;
     return request;
 }
 
@@ -133,9 +138,12 @@ START_TEST(faster_runs_lower_the_needed_time)
 }
 END_TEST
 
+/* With index 1, its time is a minute early. With 2, only that time shows how long it has waited. */
 START_TEST(request_in_its_first_half_always_runs)
 {
     begin();
+    backdated_ms = _i == 1 ? 60000 : 0;
+    states_timeout = _i != 2;
     overload_with(2000);
     ck_assert(skips(responder, TIMEOUT / 2));
     ck_assert(!skips(responder, TIMEOUT / 2 + 1));
@@ -180,7 +188,7 @@ START_TEST(empty_backlog_ends_the_overload)
 }
 END_TEST
 
-/* With index 0, the request is young but was waiting. With 1, its requester's clock is behind. */
+/* With index 0, the request is young but was waiting. With 1, it was slow to arrive. */
 START_TEST(pause_with_a_backlog_does_not_end_the_overload)
 {
     begin();
@@ -233,7 +241,7 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, calls_that_hang_together_cause_no_skipping, 60);
     suite_add(suite, NULL, slow_call_in_an_overload_skips_no_more, 60);
     suite_add(suite, NULL, faster_runs_lower_the_needed_time, 60);
-    suite_add(suite, NULL, request_in_its_first_half_always_runs, 60);
+    suite_add_loop(suite, NULL, request_in_its_first_half_always_runs, 60, 3);
     suite_add(suite, NULL, idle_responder_skips_nothing, 60);
     suite_add(suite, NULL, overload_ends_and_the_next_has_no_warning, 60);
     suite_add(suite, NULL, empty_backlog_ends_the_overload, 60);

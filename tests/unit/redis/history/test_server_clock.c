@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "harness/suite.h"
 #include "redis/history/server_clock.h"
+#include <stdlib.h>
 
 #define EPOCH_MS INT64_C(1800000000000)
 enum { HOUR_MS = 3600000 };
@@ -133,6 +134,27 @@ START_TEST(ages_survive_a_step_and_many_barriers)
 }
 END_TEST
 
+/* With index 0, the clocks agree, and the first barrier is slow too. */
+START_TEST(a_slow_barrier_does_not_change_the_skew)
+{
+    const int64_t skews_ms[] = {0, HOUR_MS, -HOUR_MS};
+    local_ahead_ms = skews_ms[_i];
+    if (_i > 0)
+        barrier(0);
+
+    int64_t asked_ms = now_ms;
+    now_ms += 3000; /* on its way to the server */
+    evb_server_clock_update(&known, EPOCH_MS + now_ms, asked_ms, last);
+    ck_assert_int_le(llabs(evb_server_clock_skew_ms(&known) - local_ahead_ms), 1);
+    barrier(3000);
+    ck_assert_int_le(llabs(evb_server_clock_skew_ms(&known) - local_ahead_ms), 1);
+
+    server_ahead_ms = 5000;
+    barrier(0);
+    ck_assert_int_le(llabs(evb_server_clock_skew_ms(&known) - local_ahead_ms + 5000), 1);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("server_clock");
@@ -144,6 +166,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, a_rollback_discards_lost_positions);
     tcase_add_test(tests, a_local_step_shows_without_a_barrier);
     tcase_add_loop_test(tests, ages_survive_a_step_and_many_barriers, 0, 2);
+    tcase_add_loop_test(tests, a_slow_barrier_does_not_change_the_skew, 0, 3);
     suite_add_tcase(suite, tests);
     return suite_run(suite, argc, argv);
 }
