@@ -31,8 +31,8 @@ CHECKLIST = {name: {key: PRODUCTION[key] for key in keys.split()} for name, keys
 }.items()}
 SETTINGS: dict[str, dict[str, str]] = {
     "defaults": {},
-    "retries": {},  # This and the next are options of the subscriptions; see OPTIONS in programs.py.
-    "from-all": {},
+    "failing": {},  # The defaults, with handlers that fail for a while.
+    "late-group": {},  # The defaults, with groups that start after the first events.
     **CHECKLIST,
     # What evbus_backpressure(7) offers instead of the default.
     "reject": {"outbox.full": "reject"},
@@ -62,8 +62,8 @@ INVALID = {
     "circumstance=long-input delivery=loop": "a long call would block the loop",
     "circumstance=long-input delivery=queue kind=group,durable,leader": "these queues have one consumer",
     "circumstance=long-input kind=plain": "the events of a plain subscription are not inputs",
-    "settings=retries kind=plain,group,ordered,claim": "only durable subscriptions and leaders retry in place",
-    "settings=from-all kind=plain,durable,leader,claim": "the value is about groups that start late",
+    "settings=failing kind=plain,group,ordered,claim": "only durable subscriptions and leaders retry in place",
+    "settings=late-group kind=plain,durable,leader,claim": "the value is about groups that start late",
 }
 # Faults of earlier releases that need more than two values to show.
 FIXED = (
@@ -77,7 +77,8 @@ FIXED = (
     "stages/group/workers/publish-wait/long-input",  # idle workers
 )
 # A cell for each entry of exceptions.ini, which shows that the entry is still needed.
-EXCUSED = ("fan-out/group/loop/publish-wait/slow-subscriber",)
+EXCUSED = tuple(f"fan-out/{kind}/loop/{settings}/slow-subscriber"
+                for kind in ("group", "durable") for settings in ("publish-wait", "defaults"))
 
 Combination = tuple[tuple[int, str], ...]
 

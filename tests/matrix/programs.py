@@ -10,7 +10,6 @@ FIRST, SECOND, LAST = "first.item", "second.item", "last.item"
 SOURCE, SINK, SLOW = "source", "sink", "slow"
 WAVES = 3  # of first events: before, during and after the circumstance
 GROUPS = ("group", "ordered")
-OPTIONS = {"retries": ["retries=forever"], "from-all": ["from=all"]}  # by the value of the settings
 
 # The limits are scaled down, so that a small application reaches them.
 SCALE = {"outbox.bytes": "1MiB", "workers": "4", "group.retries": "2", "group.retry.delay": "200ms",
@@ -88,7 +87,6 @@ class Application:
             return f"subscribe {stage.name} {stage.type} 0 none -"
         kind, delivery = self.cell.kind, self.cell.delivery
         options = [] if kind == "plain" else [f"{'group' if kind in GROUPS else kind}={stage.name}"]
-        options += OPTIONS.get(self.cell.settings, [])
         explicit = delivery == "queue" and kind not in ("plain", "group")
         concurrent = delivery == "workers" or (explicit and kind in ("ordered", "claim"))
         if concurrent or kind == "ordered":
@@ -110,7 +108,7 @@ class Application:
             roles.setdefault(stage.role, Role({})).commands.append(self.subscription(stage))
             if self.kind_of(stage) in GROUPS:
                 roles[SINK].commands.append(f"subscribe {stage.name}-dead {stage.type}.dead 0 letter -")
-        if self.cell.settings == "retries":
+        if self.cell.settings == "failing":
             roles["a"].commands.insert(0, "unreliable")
         if self.cell.program == "request":
             roles[SINK].commands.append(f"subscribe responder {QUERY} 0 reply -")

@@ -66,7 +66,7 @@ def swapped(kind: str) -> Story:
 
 
 def failed_once() -> Story:
-    return Story("durable", "retries").publish().publish("99").handle(result=-1)
+    return Story("durable", "failing").publish().publish("99").handle(result=-1)
 
 
 def overlapping(kind: str) -> Story:
@@ -84,6 +84,7 @@ def check_verdicts() -> Iterator[Check]:
     cases = [
         ("", Story("group").complete()),
         ("stalled", Story("group").publish().handle().forward().log("a.1", "tick 2 1 0")),
+        ("stalled", Story("durable").publish().handle(result=-5).handle(result=-5).handle(result=-5)),
         ("buried", Story("group").publish().handle(result=-5).log("sink.1", "letter s:59")),
         ("skipped", Story("durable").publish().handle(result=-5)),
         ("", Story("durable").publish().handle(result=-5).handle().forward().finish()),

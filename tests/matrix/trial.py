@@ -210,7 +210,7 @@ class Trial:
         circumstance = self.cell.circumstance
         if circumstance == "redis-last":
             self.redis.end()
-        late = self.cell.settings == "from-all" and circumstance != "redis-last"
+        late = self.cell.settings == "late-group" and circumstance != "redis-last"
         self.start(SINK, *self.workers * (not late), *[SOURCE] * (self.cell.program != "one-shot"))
         if circumstance == "redis-last":
             self.start_redis_last()

@@ -10,6 +10,7 @@ from programs import FIRST, GROUPS, SINK, SLOW, SOURCE, WAVES, Application, Stag
 
 VERDICTS = ("stalled", "buried", "skipped", "missed", "unsent", "lost", "reordered", "repeated", "overtaken",
             "uncancelled", "overrun", "corrupted", "crashed")
+BLOCKING_CALLS = 3
 Finding = tuple[str, str]  # a verdict, and what happened
 
 
@@ -69,9 +70,20 @@ class Judge:
     def is_finished(self) -> bool:
         return not self.waiting() and all(verdict == "buried" for verdict, _ in self.losses())
 
+    def blocking_event(self) -> str | None:
+        """An event that a durable subscription or leader keeps retrying, so that the later ones wait."""
+        for stage in self.application.stages.values():
+            last = self.calls(stage)[-BLOCKING_CALLS:]
+            failed = [call for call in last if call.event == last[0].event and call.result != 0]
+            if self.application.kind_of(stage) in ("durable", "leader") and len(failed) == BLOCKING_CALLS:
+                return last[0].event
+        return None
+
     def completion(self) -> list[Finding]:
         """To be called while the processes run, once the cell has finished or makes no more progress."""
         losses = list(self.losses())
+        if event := self.blocking_event():
+            return [("stalled", f"{len(losses)} items are not handled, and the handler keeps failing for {event}")]
         if not self.waiting():
             return [loss for loss in losses if loss[0] != "buried"]  # guarantees() reports each dead letter
         outboxes = ", ".join(f"{process.outbox} in {process.name}" for process in self.waiting())
@@ -91,7 +103,7 @@ class Judge:
         running: dict[tuple[Process, str], Call] = {}
         seen: set[str] = set()
         for call in self.calls(stage):
-            if call.result != 0 and self.cell.settings == "retries":  # Later events must wait for the retry.
+            if call.result != 0 and self.cell.settings == "failing":  # Later events must wait for the retry.
                 continue
             event = self.ledger.events[call.event]
             other, running[call.process, event.key] = running.get((call.process, event.key)), call
