@@ -119,7 +119,7 @@ end
 -- The arguments of publish() and request().
 local function event_of(event_type, data, ...)
     local kind, text = data:match("^(%a+):(.*)$")
-    local options = { attrs = {}, json = kind == "json", bytes = kind == "bytes", timeout = PATIENCE }
+    local options = { attrs = {}, json = kind == "json", bytes = kind == "bytes" }
     for key, value in pairs(table_of(...)) do
         if key:sub(1, 1) == "@" then
             options.attrs[key:sub(2)] = value
@@ -242,7 +242,11 @@ function commands.connected() check(bus:wait(PATIENCE)) end
 function commands.unsubscribe(name) subs[name]:close() end
 function commands.stat(name, key) return subs[name]:stat(key) end
 function commands.publish(...) check(bus:publish(event_of(...))) end
-function commands.request(...) return data_of(check(bus:request(event_of(...)))) end
+function commands.request(...)
+    local event_type, data, options = event_of(...)
+    options.timeout = PATIENCE
+    return data_of(check(bus:request(event_type, data, options)))
+end
 function commands.flush() check(bus:flush()) end
 function commands.unschedule(event_type, id) return check(bus:cancel(event_type, id)) and 1 or 0 end
 function commands.lock(key) return check(bus:claim(key)) and 1 or 0 end
