@@ -35,12 +35,15 @@ static const char *server_origin(const evbus_config *config)
     return NULL;
 }
 
+static bool names_port(const evbus_config *layer)
+{
+    return evb_config_is_set(layer, EVB_CFG_REDIS_PORT) ||
+           evb_config_is_set(layer, EVB_CFG_REDIS_URL);
+}
+
 static bool names_other_port(const evbus_config *config, const evbus_config *layer)
 {
-    bool names_port =
-        evb_config_is_set(layer, EVB_CFG_REDIS_PORT) || evb_config_is_set(layer, EVB_CFG_REDIS_URL);
-
-    return names_port && evb_config_server_setting(config) == EVB_CFG_REDIS_HOST &&
+    return names_port(layer) && evb_config_server_setting(config) == EVB_CFG_REDIS_HOST &&
            evb_config_number(layer, EVB_CFG_REDIS_PORT) !=
                evb_config_number(config, EVB_CFG_REDIS_PORT);
 }
@@ -55,6 +58,19 @@ static enum evb_cfg find_server_difference(const evbus_config *config, const evb
          !evb_ascii_equal(evb_config_text(config, id), evb_config_text(layer, id))))
         return id;
     return names_other_port(config, layer) ? EVB_CFG_REDIS_PORT : EVB_CFG_COUNT;
+}
+
+bool evb_config_names_other_server(const evbus_config *program, const evbus_config *other)
+{
+    const enum evb_cfg master = EVB_CFG_SENTINEL_MASTER;
+    enum evb_cfg id = find_server_difference(program, other);
+
+    if (id != EVB_CFG_COUNT)
+        return id != EVB_CFG_REDIS_PORT || names_port(program);
+    if (!server_origin(other))
+        return names_port(other) && evb_config_server_setting(program) != EVB_CFG_REDIS_HOST;
+    return evb_config_is_set(program, master) && evb_config_is_set(other, master) &&
+           strcmp(evb_config_text(program, master), evb_config_text(other, master)) != 0;
 }
 
 /* Whether the effective value is the one that this layer has. */
@@ -234,19 +250,19 @@ static void check_owner(const evbus_config *config, enum evb_cfg id, char *out)
 }
 
 /* REDIS_HOST and REDIS_PORT override REDIS_URL within one layer, which check_owner() cannot see. */
-static void check_url_password(const evbus_config *config, enum evb_cfg password, char *out)
+static void check_url_part(const evbus_config *config, enum evb_cfg part, char *out)
 {
-    if (out[0] || !evb_config_is_set(config, password) ||
-        !comes_from(config, EVB_ALIAS_URL, password) ||
+    if (out[0] || !evb_config_is_set(config, part) || !comes_from(config, EVB_ALIAS_URL, part) ||
         evb_config_server_setting(config) != EVB_CFG_REDIS_HOST)
         return;
     enum evb_cfg id = find_server_difference(config, config->layers[EVB_ALIAS_URL]);
     if (id != EVB_CFG_COUNT)
         snprintf(out, WARNING_TEXT,
-                 "%s sends the password of %s to another %s: unset one of them, or put the bus's "
-                 "server and password in EVBUS_REDIS_URL",
-                 shown(evb_config_origin(config, id)), evb_config_origin(config, password),
-                 id == EVB_CFG_REDIS_PORT ? "port" : "host");
+                 "%s %s of %s to another %s: unset one of them, or put the bus's server, password "
+                 "and database in EVBUS_REDIS_URL",
+                 shown(evb_config_origin(config, id)),
+                 part == EVB_CFG_REDIS_DB ? "moves the database" : "sends the password",
+                 evb_config_origin(config, part), id == EVB_CFG_REDIS_PORT ? "port" : "host");
 }
 
 /* The setting that has the password. The word in redis://word@host may be one. */
@@ -261,7 +277,7 @@ static void check_password(const evbus_config *config, char *out)
 {
     if (!config->password_fn) {
         check_owner(config, password_setting(config), out);
-        check_url_password(config, password_setting(config), out);
+        check_url_part(config, password_setting(config), out);
     }
     if (evb_config_server_setting(config) == EVB_CFG_SENTINEL_HOSTS)
         check_owner(config, EVB_CFG_SENTINEL_PASSWORD, out);
@@ -269,8 +285,10 @@ static void check_password(const evbus_config *config, char *out)
 
 static void check_database_and_port(const evbus_config *config, char *out)
 {
-    if (evb_config_number(config, EVB_CFG_REDIS_DB) != 0)
+    if (evb_config_number(config, EVB_CFG_REDIS_DB) != 0) {
         check_owner(config, EVB_CFG_REDIS_DB, out);
+        check_url_part(config, EVB_CFG_REDIS_DB, out);
+    }
     if (evb_config_server_setting(config) == EVB_CFG_REDIS_HOST &&
         evb_config_number(config, EVB_CFG_REDIS_PORT) != EVB_REDIS_PORT &&
         comes_from(config, EVB_LAYER_ALIAS, EVB_CFG_REDIS_PORT))

@@ -35,7 +35,7 @@ struct env_layer {
 enum env_scope {
     ENV_ALL,
     ENV_OWN,            /* only variables of EVBUS_ */
-    ENV_OWN_BUT_SERVER, /* of these, none that describe a connection */
+    ENV_OWN_BUT_SERVER, /* of these, none that describe a connection, except tls.min.version */
 };
 
 /* The draft replaces the settings, unless there is an error. Frees it. */
@@ -170,7 +170,7 @@ static int env_load(evbus_config *draft, const char *const *vars, const struct e
 {
     for (int i = 0; i < EVB_CFG_COUNT; i++) {
         enum evb_cfg id = (enum evb_cfg)i;
-        if (layer->skips_connection && id >= EVB_CFG_REDIS_URL && id <= EVB_CFG_TLS_MIN_VERSION)
+        if (layer->skips_connection && id >= EVB_CFG_REDIS_URL && id < EVB_CFG_TLS_MIN_VERSION)
             continue;
         char name[NAME_ROOM];
         const char *alias = layer->by_alias ? evb_config_aliases(id) : "";
@@ -395,37 +395,83 @@ static bool selects_server(enum evb_cfg id)
     return evb_config_names_server(id) || id == EVB_CFG_REDIS_PORT;
 }
 
-/* Whether a source names a server or asks for none, as an empty URL does. Accepts NULL. */
-static bool decides_on_server(const evbus_config *source)
+/* Accepts NULL, as the next function does. */
+static bool names_server(const evbus_config *source)
 {
     for (enum evb_cfg id = EVB_CFG_REDIS_URL; source && id <= EVB_CFG_CLUSTER_NODES; id++)
         if (selects_server(id) && source->values[id].given)
             return true;
-    return source && (source->values[EVB_CFG_REDIS_URL].rank || evb_config_is_local(source));
-}
-
-static bool own_variables_name_server(const char *const *vars)
-{
-    char name[NAME_ROOM];
-
-    for (enum evb_cfg id = EVB_CFG_REDIS_URL; id <= EVB_CFG_CLUSTER_NODES; id++)
-        if (selects_server(id) && env_by_key(vars, id, OWN_PREFIX, name))
-            return true;
     return false;
 }
 
-static enum env_scope inherited_scope(const evbus_config *config, const char *const *vars)
+static bool asks_for_no_server(const evbus_config *source)
 {
-    if (decides_on_server(config->layers[EVB_LAYER_CODE]))
-        return own_variables_name_server(vars) ? ENV_OWN_BUT_SERVER : ENV_OWN;
-    return decides_on_server(config->layers[EVB_LAYER_FILE]) ? ENV_OWN : ENV_ALL;
+    return source && (evb_config_is_local(source) ||
+                      (source->values[EVB_CFG_REDIS_URL].rank && !names_server(source)));
+}
+
+/* Loads what the variables of EVBUS_ say about the connection. Invalid ones are left out: they are
+ * an error only if the bus would use them. */
+static int load_own_connection(evbus_config *own, const char *const *vars)
+{
+    struct evb_failure before = evb_failure_keep();
+
+    for (enum evb_cfg id = EVB_CFG_REDIS_URL; id <= EVB_CFG_TLS_ENABLED; id++) {
+        char name[NAME_ROOM];
+        const char *value = env_by_key(vars, id, OWN_PREFIX, name);
+        struct evb_cfg_source source = {EVB_LAYER_ENV, name, name, false};
+        if (value && evb_config_load_value(own, id, &source, value) == EVBUS_ENOMEM)
+            return EVBUS_ENOMEM;
+    }
+    evb_failure_restore(&before);
+    return 0;
+}
+
+static enum env_scope inherited_scope(const evbus_config *config, const evbus_config *own)
+{
+    const evbus_config *program = config->layers[EVB_LAYER_CODE];
+    const evbus_config *file = config->layers[EVB_LAYER_FILE];
+
+    if (asks_for_no_server(program))
+        return names_server(own) ? ENV_OWN_BUT_SERVER : ENV_OWN;
+    if (names_server(program))
+        return evb_config_names_other_server(program, own) ? ENV_OWN_BUT_SERVER : ENV_OWN;
+    return names_server(file) || asks_for_no_server(file) ? ENV_OWN : ENV_ALL;
+}
+
+/* One server can have two names, so only the program's own tls.enabled may decline TLS. */
+static int check_tls_is_kept(const evbus_config *draft, const evbus_config *own)
+{
+    const evbus_config *program = draft->layers[EVB_LAYER_CODE];
+
+    if (!evb_config_uses_tls(own) || evb_config_uses_tls(draft) || !names_server(program) ||
+        evb_config_is_set(program, EVB_CFG_TLS_ENABLED) || !evb_config_wants_redis(draft) ||
+        evb_config_server_setting(draft) == EVB_CFG_REDIS_PATH)
+        return 0;
+    bool is_for_redis = evb_config_number(own, EVB_CFG_TLS_ENABLED);
+    return evb_fail(
+        EVBUS_EINVAL,
+        "%s asks for TLS, but the program names a server without it: set tls.enabled "
+        "in the program to yes, or to no if that is intended",
+        evb_config_origin(own, is_for_redis ? EVB_CFG_TLS_ENABLED : EVB_CFG_SENTINEL_TLS));
+}
+
+static int inherit_env(const char *call, evbus_config *config, const char *const *vars)
+{
+    if (!config)
+        return evb_fail(EVBUS_EINVAL, "%s: config is NULL", call);
+    evbus_config *own = evbus_config_new(), *draft = evb_config_copy(config);
+    int error = own && draft ? load_own_connection(own, vars) : EVBUS_ENOMEM;
+
+    error = error ? error : load_env(call, draft, vars, NULL, inherited_scope(config, own));
+    error = error ? error : check_tls_is_kept(draft, own);
+    evbus_config_free(own);
+    return commit(config, draft, error);
 }
 
 int evbus_config_inherit_env(evbus_config *config, const char *const *vars)
 {
-    enum env_scope scope = config ? inherited_scope(config, vars) : ENV_ALL;
-
-    return note_env_result(config, load_env(__func__, config, vars, NULL, scope));
+    return note_env_result(config, inherit_env(__func__, config, vars));
 }
 
 /* ---- files and single settings ---- */

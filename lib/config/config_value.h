@@ -64,6 +64,8 @@ enum evb_cfg evb_config_pem_form(enum evb_cfg file);
 enum evb_cfg evb_config_file_form(enum evb_cfg pem);
 bool evb_config_loses_to_other_form(const evbus_config *config, enum evb_cfg id);
 bool evb_config_uses_tls(const evbus_config *config); /* for Redis, or for the Sentinels */
+/* Whether `other` contradicts the server of `program`. A port that only one names does not. */
+bool evb_config_names_other_server(const evbus_config *program, const evbus_config *other);
 /* 0, or EVBUS_EINVAL if the sources together would misroute events or a password, or lose TLS. */
 int evb_config_check_sources(const evbus_config *config);
 /* Replaces a value whatever its rank. 0 or EVBUS_ENOMEM. */

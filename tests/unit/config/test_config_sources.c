@@ -219,6 +219,9 @@ static const struct {
     {"auth.shared=yes", "EVBUS_REDIS_HOST=a REDIS_URL=redis://:p@b:1/2", NULL, NULL},
     {"redis.url=rediss://a", "REDIS_TLS=no EVBUS_TLS_ENABLED=no", NULL, NULL},
     {"", "EVBUS_REDIS_URL=redis://a REDIS_ENABLED=0 EVBUS_BUS_MODE=hybrid", NULL, NULL},
+    {"", "REDIS_URL=redis://a/1 REDIS_HOST=a REDIS_PORT=6379", NULL, NULL},
+    {"", "REDIS_URL=redis://a/1 REDIS_HOST=b REDIS_DB=2", NULL, NULL},
+    {"", "REDIS_URL=redis://a/0 REDIS_HOST=b", NULL, NULL},
     {"", "REDIS_URL=redis://:p@a REDIS_HOST=A REDIS_PORT=6379", NULL, NULL},
     {"", "REDIS_URL=redis://:p@a:1 REDIS_HOST=a REDIS_PORT=tcp://10.0.0.1:6379", NULL, NULL},
     {"", "REDIS_URL=redis://:p@a REDIS_HOST=b REDIS_PASSWORD=q", NULL, NULL},
@@ -226,7 +229,7 @@ static const struct {
     {"", "REDIS_URL=redis://:p@a REDIS_HOST=b EVBUS_REDIS_URL=redis://:q@c", NULL, NULL},
     {"", "REDIS_URL=redis://:p@a REDIS_HOST=b REDIS_ENABLED=0", NULL, NULL},
     {"", "REDIS_URL=redis://:p@a REDIS_SENTINELS=s", NULL, NULL},
-    {"", "REDIS_URL=redis://a/1 REDIS_HOST=b REDIS_SSL=1 REDIS_ENABLED=1", NULL, NULL},
+    {"", "REDIS_URL=redis://a REDIS_HOST=b REDIS_SSL=1 REDIS_ENABLED=1", NULL, NULL},
     {"", "EVBUS_REDIS_HOST=a REDIS_URL=redis://b:6379", NULL, NULL},
     {"", "REDIS_HOST=b REDIS_ENABLED=0", NULL, NULL},
     {"redis.host=a", "REDIS_PASSWORD=p REDIS_PORT=1", NULL, NULL},
@@ -279,6 +282,8 @@ static const struct {
     {{"", "REDIS_URL=redis://:p@a REDIS_HOST=a:1", ""}, "REDIS_HOST sends", "URL to another port"},
     {{"", "REDIS_URL=redis://:p@a:1 REDIS_PORT=2", ""}, "REDIS_PORT sends", "URL to another port"},
     {{"", "REDIS_URL=unix://:p@/s REDIS_HOST=b", ""}, "REDIS_HOST sends", "URL to another host"},
+    {{"", "REDIS_URL=redis://a/1 REDIS_HOST=b", ""}, "REDIS_HOST moves the database", "REDIS_URL"},
+    {{"", "REDIS_URL=redis://a/1 REDIS_HOST=a REDIS_PORT=2", ""}, "REDIS_PORT moves", "REDIS_URL"},
     {{"redis.url=rediss://a", "REDIS_URL=redis://a", ""}, "REDIS_URL turns off the TLS", "conf:1"},
     {{"redis.url=rediss://a", "REDIS_TLS=no", "auth.shared=yes"}, "REDIS_TLS turns off", "conf:1"},
     {{"redis.host=a tls.enabled=yes", "REDIS_SSL=0", ""}, "REDIS_SSL turns off the TLS", "conf:2"},
@@ -334,7 +339,22 @@ static const struct {
     {{"redis.host=own", CACHE, ""}, "hybrid own:6379/0  no"},
     {{"redis.host=own", CACHE "EVBUS_REDIS_URL=redis://a", ""}, "hybrid a:6379/0  no"},
     {{"", CACHE "EVBUS_REDIS_PASSWORD=q", "redis.host=own"}, "hybrid own:6379/0 q no"},
-    {{"", "EVBUS_REDIS_URL=rediss://:q@a:3/4", "redis.host=own"}, "hybrid own:6379/0  no"},
+    {{"", "EVBUS_REDIS_URL=redis://:q@a:3/4", "redis.host=own"}, "hybrid own:6379/0  no"},
+    {{"", "EVBUS_REDIS_URL=rediss://:q@a:3/4", "redis.host=a redis.port=3"}, "hybrid a:3/4 q yes"},
+    {{"", "EVBUS_REDIS_HOST=A EVBUS_REDIS_DB=4", "redis.host=a:3"}, "hybrid a:3/4  no"},
+    {{"", "EVBUS_REDIS_PORT=invalid", "redis.host=a redis.port=3"}, "hybrid a:3/0  no"},
+    {{"", "EVBUS_REDIS_PORT=3 EVBUS_REDIS_DB=4", "redis.host=a"}, "hybrid a:3/4  no"},
+    {{"", "EVBUS_REDIS_URL=redis://:q@a:3/4", "redis.host=a redis.port=5"}, "hybrid a:5/0  no"},
+    {{"", "EVBUS_REDIS_HOST=a EVBUS_REDIS_DB=4", "redis.port=5"}, "hybrid 127.0.0.1:5/0  no"},
+    {{"", "EVBUS_REDIS_PORT=3 EVBUS_REDIS_DB=4", "redis.path=/s"}, "hybrid 127.0.0.1:6379/0  no"},
+    {{"", "EVBUS_REDIS_URL=redis-sentinel://s/m/4", "sentinel.hosts=s sentinel.master=n"},
+     "hybrid 127.0.0.1:6379/0  no"},
+    {{"", "EVBUS_REDIS_HOST=a EVBUS_TLS_ENABLED=yes", "redis.url=redis://a"},
+     "hybrid a:6379/0  yes"},
+    {{"", "EVBUS_REDIS_URL=rediss://a", "redis.host=b tls.enabled=no"}, "hybrid b:6379/0  no"},
+    {{"", "EVBUS_REDIS_URL=rediss://a/4", "redis.url=rediss://b"}, "hybrid b:6379/0  yes"},
+    {{"", "EVBUS_REDIS_URL=rediss://a", "redis.url=memory://"}, "hybrid 127.0.0.1:6379/0  no"},
+    {{"", "EVBUS_REDIS_URL=rediss://a", "redis.url="}, "local-only 127.0.0.1:6379/0  no"},
 };
 
 START_TEST(own_server_inherits_nothing_of_another)
@@ -354,6 +374,30 @@ START_TEST(own_server_inherits_nothing_of_another)
              evbus_config_get(config, "tls.enabled"));
     ck_assert_str_eq(result, inherited_rows[_i].result);
     ck_assert_str_eq(evbus_config_get(config, "key.prefix"), "shop:");
+    evbus_config_free(config);
+}
+END_TEST
+
+START_TEST(minimum_tls_version_applies_to_every_server)
+{
+    const char *variables[] = {"EVBUS_REDIS_HOST=a", "EVBUS_TLS_MIN_VERSION=1.3", NULL};
+    evbus_config *config = load((struct sources){"", "", "redis.url=rediss://b"}, "c");
+    must(evbus_config_inherit_env(config, variables) == 0);
+    ck_assert_str_eq(evbus_config_get(config, "tls.min.version"), "1.3");
+    evbus_config_free(config);
+}
+END_TEST
+
+START_TEST(request_for_tls_is_not_skipped_silently)
+{
+    static const char *const variables[][3] = {{"EVBUS_TLS_ENABLED=yes", "EVBUS_REDIS_HOST=a"},
+                                               {"EVBUS_REDIS_URL=rediss://a"},
+                                               {"EVBUS_REDIS_URL=rediss://b"}};
+    evbus_config *config = load((struct sources){"", "", "redis.url=redis://b"}, "c");
+    ck_assert_int_eq(evbus_config_inherit_env(config, variables[_i]), EVBUS_EINVAL);
+    const char *error = evbus_last_error();
+    ck_assert_msg(strstr(error, _i ? "EVBUS_REDIS_URL" : "EVBUS_TLS_ENABLED"), "%s", error);
+    ck_assert_msg(strstr(error, "set tls.enabled"), "%s", error);
     evbus_config_free(config);
 }
 END_TEST
@@ -496,6 +540,8 @@ int main(int argc, char **argv)
     tcase_add_loop_test(rows, conflicts_name_both_origins, 0, COUNT(warning_rows));
     tcase_add_loop_test(rows, misrouting_and_downgrades_are_refused, 0, COUNT(refused_rows));
     tcase_add_loop_test(rows, own_server_inherits_nothing_of_another, 0, COUNT(inherited_rows));
+    tcase_add_loop_test(rows, request_for_tls_is_not_skipped_silently, 0, 3);
+    tcase_add_test(rows, minimum_tls_version_applies_to_every_server);
     tcase_add_test(rows, password_source_replaces_another_servers_password);
     tcase_add_loop_test(rows, shared_ca_stops_only_a_bus_that_it_concerns, 0, COUNT(ca_rows));
     tcase_add_loop_test(rows, only_one_form_counts, 0, COUNT(form_rows));
