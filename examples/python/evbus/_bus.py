@@ -61,7 +61,10 @@ class Bus:
     """A bus. Settings are those of evbus_config(5), with underscores: Bus("redis://127.0.0.1", bus_name="shop").
 
     Settings that are not given come from the environment, such as EVBUS_REDIS_URL or the variables that begin with
-    `env_prefix`, and from `config_file`. `password_source` returns the password for each new connection and must not
+    `env_prefix`, and from `config_file`. If the arguments name a server, aliases such as REDIS_PASSWORD count only
+    with an `env_prefix`, which may be "".
+
+    `password_source` returns the password for each new connection and must not
     block. `trace_publish` and `trace_handle` take an event and return a context manager, which is entered around
     publishing, where it can call set_attr(), and around each call of a handler.
 

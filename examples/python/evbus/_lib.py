@@ -254,6 +254,7 @@ FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_config_get": (c_char_p, c_void_p, String),
     "evbus_config_set": (c_int, c_void_p, String, String),
     "evbus_config_load_env": (c_int, c_void_p, String),
+    "evbus_config_inherit_env": (c_int, c_void_p, c_void_p),
     "evbus_open": (BusHandle, c_void_p),
     "evbus_close": (c_int, c_void_p, c_int),
     "evbus_free": (None, c_void_p),

@@ -38,6 +38,15 @@ ACKS = ("next", "call", "explicit")
 SHARED = ("group", "durable", "leader", "claim")  # options that make a subscription share work with other processes
 NAMES = (*SHARED, "type", "id", "correlation")  # options that take any text
 PEM_SETTINGS = ("tls.ca.pem", "tls.ca.extra", "tls.cert.pem", "tls.key.pem")
+DESTINATION = (  # settings that decide where events go, beside the host and the port
+    "bus.mode",
+    "redis.path",
+    "redis.db",
+    "sentinel.hosts",
+    "sentinel.master",
+    "cluster.nodes",
+    "channel.prefix",
+)
 LONGEST_MS = {  # the library's limits for timeouts
     "timeout": INT_MAX,
     "request_timeout": 86_400_000,
@@ -162,13 +171,19 @@ class Settings:
         env_prefix: Optional[str],
         password_source: Optional[Callable[[], str]],
     ) -> None:
-        self._config = lib.evbus_config_new()
+        self._config, with_all_variables = lib.evbus_config_new(), lib.evbus_config_new()
         default_name = self.get("bus.name")
-        for key, value in values.items():
-            self.set(key.replace("_", "."), _setting_text(key, value))
-        if file is not None:
+        for config in (self._config, with_all_variables):
+            for key, value in values.items():
+                lib.evbus_config_set(config, key.replace("_", "."), _setting_text(key, value))
+        if env_prefix is None:
+            lib.evbus_config_inherit_env(self._config, None)
+            if _servers.real_server(self.get):
+                self._refuse_other_destination(with_all_variables)
+        else:
+            lib.evbus_config_load_env(self._config, as_optional_text("env_prefix", env_prefix))
+        if file is not None:  # last, so that aliases override its server
             api.evbus_config_load_file(self._config, as_path("config_file", file))
-        lib.evbus_config_load_env(self._config, as_optional_text("env_prefix", env_prefix))
         if self.get("bus.name") == default_name:
             self.set("bus.name", Path(sys.argv[0]).stem or "python")
         self._password_source = None if password_source is None else _password_callback(password_source)
@@ -177,6 +192,23 @@ class Settings:
         cpus = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
         self.workers = int(self.get("workers")) or min(max(cpus, 2), 8)
         self.queue_size = int(self.get("queue.size"))
+
+    def _refuse_other_destination(self, other: object) -> None:
+        """A skipped variable may be meant for this bus. Unlike a missing password, its effect would go unnoticed."""
+        try:
+            lib.evbus_config_load_env(other, None)
+        except Error:  # another program's syntax
+            return
+
+        is_tcp = not self.get("redis.path")
+        has_address = is_tcp and not self.get("cluster.nodes") and not self.get("sentinel.hosts")
+        for key in DESTINATION + ("tls.enabled",) * is_tcp + ("redis.host", "redis.port") * has_address:
+            if borrowed_text(lib.evbus_config_get(other, key)) != self.get(key):
+                raise error(
+                    Code.EINVAL,
+                    f"an environment variable sets {key}, but may belong to another server than the program names: "
+                    f'pass {key.replace(".", "_")}= with the intended value, or env_prefix="" to use all variables',
+                )
 
     def get(self, key: str) -> str:
         return borrowed_text(lib.evbus_config_get(self._config, key))
