@@ -2,6 +2,7 @@
 #include "event/digest.h"
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #define OFFSET_BASIS UINT64_C(0xcbf29ce484222325)
 #define PRIME        UINT64_C(0x100000001b3)
@@ -28,14 +29,21 @@ void evb_digest_message(const char *text, size_t length, char out[EVB_DIGEST_TEX
     write_hash(add_bytes(OFFSET_BASIS, text, length), out);
 }
 
+/* A timestamp is an attribute in a CloudEvent, or if it cannot be parsed. */
+static bool describes_attempt(const struct evb_attr *attr)
+{
+    const char *name = attr->name.ptr;
+    return !strcmp(name, "timestamp") || !strcmp(name, "traceparent") ||
+           !strcmp(name, "tracestate");
+}
+
 uint64_t evb_digest_content(const evbus_event *event)
 {
-    uint64_t hash = OFFSET_BASIS;
-    if (event->data.ptr)
-        return add_field(hash, event->data);
+    uint64_t hash = event->data.ptr ? add_field(OFFSET_BASIS, event->data) : OFFSET_BASIS;
 
     for (uint32_t i = 0; i < event->attr_count; i++)
-        hash = add_field(add_field(hash, event->attrs[i].name), event->attrs[i].value);
+        if (!describes_attempt(&event->attrs[i]))
+            hash = add_field(add_field(hash, event->attrs[i].name), event->attrs[i].value);
     return hash;
 }
 

@@ -6,8 +6,8 @@
 
 /* Of a whole message. */
 void evb_digest_message(const char *text, size_t length, char out[EVB_DIGEST_TEXT]);
-/* Of an event's data, or of its attributes if it has no data. Resending a message may change its
- * other fields, such as its time. */
+/* Of an event's data and attributes, except its time and trace context, which resending a message
+ * may change. */
 uint64_t evb_digest_content(const evbus_event *event);
 /* What identifies an event beside its type and id: "" for a bus's event, evb_event_digest() for a
  * bare id, and otherwise the digest of its content. The result is borrowed, or is `room`. */

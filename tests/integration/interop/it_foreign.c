@@ -518,6 +518,24 @@ START_TEST(attributes_distinguish_messages_without_data)
 }
 END_TEST
 
+/* Each message is resent with a new time and span. */
+START_TEST(attributes_distinguish_messages_with_the_same_data)
+{
+    open_with("", "deliver");
+    for (int n = 0; n < 4; n++) {
+        char text[200];
+        snprintf(text, sizeof text,
+                 "{\"eventId\":\"6\",\"metadata\":{\"a\":1},\"status\":\"%s\","
+                 "\"timestamp\":\"day %d\",\"traceparent\":\"%d\",\"tracestate\":\"%d\"}",
+                 n < 2 ? "paid" : "shipped", n, n, n);
+        ck_assert_int_gt(server_publish(server, "order", text, strlen(text)), 0);
+    }
+    expect_count(&last.count, 2, SOON);
+    expect_stat(bus, "duplicates", 2, SOON);
+    close_all();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("foreign");
@@ -538,6 +556,7 @@ int main(int argc, char **argv)
                         sizeof identities / sizeof identities[0]);
     tcase_add_loop_test(ids, repeated_id_is_claimed_once_for_each_message, 0, 2);
     tcase_add_test(ids, attributes_distinguish_messages_without_data);
+    tcase_add_test(ids, attributes_distinguish_messages_with_the_same_data);
     tcase_add_test(ids, claim_skips_a_state_that_returns);
     tcase_add_loop_test(ids, claims_with_and_without_a_digest_exclude_each_other, 0, 2);
     suite_add_tcase(suite, ids);
