@@ -57,7 +57,6 @@ const fromJson = (json) =>
  */
 function remedyFor(value) {
   if (value instanceof RawJson) return 'pass it as the whole value';
-  if (typeof value.then === 'function') return 'await it first';
   if (value instanceof Error || types.isNativeError(value))
     return Object.keys(value).includes('message') ? undefined : 'pass { message: error.message }';
 
@@ -96,7 +95,10 @@ function findLoss(value, key) {
     return undefined;
   }
 
+  if (typeof value.then === 'function') return { value, remedy: 'await it first', path: '' };
   if (Object.getPrototypeOf(value) !== Object.prototype) {
+    if (types.isNumberObject(value)) return findLoss(Number(value), key);
+    if (types.isFloat32Array(value) || types.isFloat64Array(value)) return findLoss([...value], key);
     const remedy = remedyFor(value);
     if (remedy) return { value, remedy, path: '' };
     if (types.isTypedArray(value)) return undefined;
