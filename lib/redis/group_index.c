@@ -773,6 +773,8 @@ static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, boo
         for (int key = 1; is_pattern && key < PATTERN_KEYS; key++)
             evb_grouped_add_key(grouped, &args.keys, pattern_keys[key], group, "", channel);
     }
+    if (count && evb_stream_is_on(grouped->stream))
+        EVB_WORDS(&args.keys, grouped->stream->keys[EVB_KEY_STATE]);
     EVB_WORDS(&args.values, grouped->control, EVB_NUMBER(LATE_MS),
               EVB_NUMBER(2 * (LATE_MS + grouped->interval_ms) + evb_ahead_last_skip_ms()),
               only_seen ? "1" : "0");

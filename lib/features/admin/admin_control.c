@@ -50,6 +50,8 @@ static bool ask(struct evb_admin *base)
     EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_GROUPS));
     for (size_t i = 0; i < EVB_COUNT(kinds); i++)
         evb_grouped_add_key(groups, &args.keys, kinds[i], call->group, prefix, call->type);
+    if (evb_redis_has_history(redis))
+        EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_STATE));
     evb_words_printf(&args.values, "%s%s", prefix, call->type);
     bool is_exact = evb_pattern_check(call->type, strlen(call->type)) == EVB_PATTERN_EXACT;
     EVB_WORDS(&args.values, call->group, groups->control, commands[call->command].word,

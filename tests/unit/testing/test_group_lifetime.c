@@ -144,20 +144,41 @@ START_TEST(expired_group_reruns_nothing)
 }
 END_TEST
 
+enum { EARLIER = 1200, LATER = 10 };
+
 /* The first worker ends before the group has copied its earlier jobs. */
-START_TEST(unfinished_copy_outlives_the_history)
+static void leave_copy_unfinished(const char *pattern)
 {
-    enum { EARLIER = 1200, LATER = 10, STEPS = 15 };
-    publisher = open_bus(NULL, NULL);
     publish(EARLIER, 0);
     advance(1000);
     evbus *worker = open_bus(NULL, NULL);
     evbus_queue *queue = evbus_queue_open(worker, "size=4");
-    must_confirm(evbus_queue_subscribe(queue, patterns[_i], "group=g", 0));
+    must_confirm(evbus_queue_subscribe(queue, pattern, "group=g", 0));
     evbus_queue_free(queue);
     must_close(worker);
     ck_assert(report_has("\"copying\":true"));
+}
 
+START_TEST(unfinished_copy_waits_while_no_bus_is_connected)
+{
+    publisher = open_bus(NULL, NULL);
+    leave_copy_unfinished(patterns[_i]);
+    publish(LATER, 0);
+    must_close(publisher);
+    advance(2 * DAY);
+
+    publisher = open_bus(NULL, NULL);
+    ck_assert_int_eq(run_worker(patterns[_i], NULL), EARLIER + LATER);
+    ck_assert_int_eq(gaps, 0);
+}
+END_TEST
+
+/* A limit that is set ignores holds. */
+START_TEST(unfinished_copy_outlives_the_history)
+{
+    enum { STEPS = 15 };
+    publisher = open_bus("history.ttl", "1h");
+    leave_copy_unfinished(patterns[_i]);
     for (int step = 0; step < STEPS; step++) {
         publish(LATER, 0);
         advance(10 * MINUTE);
@@ -211,6 +232,7 @@ int main(int argc, char **argv)
                    EVB_COUNT(backlogs));
     suite_add_loop(suite, NULL, new_group_starts_an_hour_back, 120, 2);
     suite_add_loop(suite, NULL, expired_group_reruns_nothing, 120, 2);
+    suite_add_loop(suite, "unconnected", unfinished_copy_waits_while_no_bus_is_connected, 120, 2);
     suite_add_loop(suite, NULL, unfinished_copy_outlives_the_history, 120, 2);
     suite_add(suite, NULL, dead_letters_expire_only_with_a_set_limit_and_are_counted, 120);
     return suite_run(suite, argc, argv);

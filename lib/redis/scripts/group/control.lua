@@ -1,6 +1,7 @@
 -- An operator's command for one group. Each call is atomic and idempotent.
 --
--- KEYS   registry, the group's stream, its line (line.lua), its feed state, its retry times and reasons
+-- KEYS   registry, the group's stream, its line (line.lua), its feed state, its retry times and reasons, and the
+--        history's state if the caller has a history
 -- ARGV   channel, group, channel that notifies buses, command, and its arguments:
 --          pause, resume
 --          limit    maximum number of events, or 0
@@ -32,6 +33,14 @@ local function set_paused(is_paused)
   return {changed, ''}
 end
 
+local function update_hold()
+  if not KEYS[7] then return end
+  --@include includes/now.lua
+  --@include includes/permitted.lua
+  --@include group/includes/copy_hold.lua
+  hold_copy({false, KEYS[7]}, name, channel, redis.call('HGET', registry, missed))
+end
+
 local function is_live(consumer) return consumer.is_member and consumer.idle < tonumber(argument) end
 
 local function delete(all, others)
@@ -44,6 +53,7 @@ local function delete(all, others)
   redis.call('UNLINK', stream, line, feed, retries, reasons) -- DEL would block Redis while it frees them
   set(channel, #others > 0 and table.concat(others, ' '))
   redis.call('HDEL', registry, fields_of_group(name, channel))
+  update_hold()
   redis.pcall(publish, buses, '')
   return {events, ''}
 end
@@ -55,6 +65,7 @@ local function skip_backfill(is_pattern)
   if not rest then return end
   --@include includes/now.lua
   set(missed, is_pattern and whole(now) .. '-0' .. rest)
+  update_hold()
 end
 
 local others, exists = other_groups(registry, name, channel)

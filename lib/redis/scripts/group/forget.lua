@@ -1,7 +1,8 @@
 -- Removes groups whose members have all gone.
 --
--- KEYS   registry, then the streams of the groups that may be removed, and the other keys of pattern groups. With
---        only the registry, the script lists the expired groups, so that the next call can declare their keys.
+-- KEYS   registry, then the streams of the groups that may be removed, the other keys of pattern groups, and the
+--        history's state if the caller has a history. With only the registry, the script lists the expired groups, so
+--        that the next call can declare their keys.
 -- ARGV   channel that notifies publishers, how long a group must have been expired before it is removed (ms), the
 --        longest time between two calls of a connected bus (ms), and 1 to record only that this bus is connected.
 --        With a size in bytes and a number of groups to leave out of the list, the script instead lists the groups that
@@ -13,6 +14,8 @@
 --@include includes/oom.lua
 --@include group/includes/registry.lua
 --@include group/includes/downtime.lua
+--@include includes/permitted.lua
+--@include group/includes/copy_hold.lua
 local registry, reply, cursor, most = KEYS[1], {}, '0', 3 * 256
 local cutoff, looks, declared = now - ARGV[2], #KEYS == 1, {}
 local ENDED_MS = 3600000 -- see ended_field()
@@ -25,6 +28,7 @@ if ARGV[4] == '1' then return reply end
 -- Removes a group's keys and returns its backlog. Beside the events that wait for their key, a line
 -- has one row for each entry of the stream. It may be large, so it expires outside the script.
 local before, tag = string.match(registry, '^(.*)group(:{.*)$')
+local state = tag and before .. 'history' .. tag .. ':state'
 local function remove(key)
   local tail, count = tag and tag .. string.sub(key, #registry + 1), redis.call('XLEN', key)
   local existed = redis.call('PEXPIRE', key, 0) == 1
@@ -70,6 +74,7 @@ repeat
         if some_go then
           redis.pcall('HDEL', registry, fields_of_group(name, channel))
           redis.call('HSET', registry, ended_field(name, channel), whole(now))
+          if declared[state] then hold_copy({false, state}, name, channel, nil) end
         end
         reply[#reply + 1], reply[#reply + 2] = channel, name
         reply[#reply + 1] = looks and key or remove(key)

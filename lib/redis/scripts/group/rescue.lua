@@ -1,5 +1,6 @@
 -- Continues a group's paced copy (backfill.lua) if retention is about to remove the events that come next. Any bus
--- calls it with its heartbeat, so that these jobs survive while the group has no member.
+-- calls it with its heartbeat, so that these jobs survive while the group has no member. The copy's hold alone would
+-- yield to a limit that is set, and to a lack of memory.
 --
 -- KEYS   registry, the group's stream, the history's state and stream; for a pattern group also its state and line
 -- ARGV   channel, group, channel prefix, the retention_used() from which a copy is urgent (pace.lua), the limits of
@@ -15,6 +16,7 @@
 local registry, stream, state, history, line = KEYS[1], KEYS[2], KEYS[3], KEYS[4], KEYS[6]
 local channel, name, prefix, urgent_from = ARGV[1], ARGV[2], ARGV[3], tonumber(ARGV[4])
 local retention, is_member, is_full, gap, used = {ARGV[5], ARGV[6], ARGV[7]}, false, false, nil, nil
+local latest = nil -- the member that began the copy has extended its lifetime
 local _, limit, missed = fields_of_group(name, channel)
 --@include group/includes/backfill.lua
 

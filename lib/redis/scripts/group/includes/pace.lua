@@ -4,7 +4,9 @@
 --@reads consumers, figures, history, is_after, is_full, last, last_delivered, limit, line, now, number_of, registry
 --@reads retention, state, stream, time_of
 
+--@include includes/memory_use.lua
 local WINDOW, WINDOW_BYTES, BLOCKED_BYTES = 512, 4194304, 8388608 -- of waiting jobs
+local EMPTY_SERVER = 1048576 -- see fit_memory.lua
 
 -- The age of a position, and the number and the memory (append_memory.lua) of the events after it.
 local function measure_history(position)
@@ -19,14 +21,29 @@ local function measure_history(position)
   return {now - time_of(position), number_of(last or '0-0') - from, bytes}
 end
 
--- The largest part of a history limit, in billionths, that the events after a position use. A guest's defaults, which
--- begin with "?", yield to the limits of services, and these are at least what the history holds.
+local function measure_all(position)
+  return measure_history((redis.call('XRANGE', history, '-', '+', 'COUNT', 1)[1] or {position})[1])
+end
+
+-- The default size shrinks to a quarter of maxmemory while memory is short (fit_memory.lua). Returns the part of that
+-- limit or of maxmemory that is used, whichever is less. A copy costs memory until its originals are trimmed, so the
+-- result is 0 while the events before the position take more than the free memory.
+local function memory_used(position, bytes)
+  local in_use, most = memory_use()
+  if not in_use or most < EMPTY_SERVER or measure_all(position)[3] - bytes > most - in_use then return 0 end
+  return math.min(in_use / most, bytes / (most / 4))
+end
+
+-- The largest part of a history limit, in billionths, that the events after a position use. A service's defaults begin
+-- with "+". A guest's, which begin with "?", yield to the limits of services, and these are at least what the history
+-- holds.
 local function retention_used(position)
-  local most, held = 0, nil
-  for i, amount in ipairs(measure_history(position)) do
+  local amounts, held = measure_history(position), nil
+  local most = string.find(retention[3], '^[+?]') and memory_used(position, amounts[3]) or 0
+  for i, amount in ipairs(amounts) do
     local allowed = tonumber(retention[i])
     if not allowed then
-      held = held or measure_history((redis.call('XRANGE', history, '-', '+', 'COUNT', 1)[1] or {position})[1])
+      held = held or measure_all(position)
       allowed = math.max(tonumber(string.sub(retention[i], 2)), held[i])
     end
     most = math.max(most, amount / allowed)
