@@ -778,9 +778,13 @@ static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, boo
     EVB_WORDS(&args.values, grouped->control, EVB_NUMBER(LATE_MS),
               EVB_NUMBER(2 * (LATE_MS + grouped->interval_ms) + evb_ahead_last_skip_ms()),
               only_seen ? "1" : "0");
-    if (grouped->measuring)
-        EVB_WORDS(&args.values, EVB_NUMBER(grouped->stream->retention.limit[EVB_LIMIT_BYTES]),
-                  EVB_NUMBER(grouped->measured));
+    if (grouped->measuring) {
+        const struct evb_retention *retention = &grouped->stream->retention;
+        evb_words_printf(&args.values, "%s%lld",
+                         evb_retention_is_default(retention, EVB_LIMIT_BYTES) ? "+" : "",
+                         (long long)retention->limit[EVB_LIMIT_BYTES]);
+        EVB_WORDS(&args.values, EVB_NUMBER(grouped->measured));
+    }
     return evb_asks_run(grouped->asks, EVB_SCRIPT_FORGET, &args, fn, grouped);
 }
 

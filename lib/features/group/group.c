@@ -824,7 +824,7 @@ static void on_gone(const struct evb_lost_group *group, void *user)
     if (strncmp(type, part->prefix, part->prefix_length) == 0)
         type += part->prefix_length;
     const char *how_long =
-        group->is_early ? "a day, with a backlog above history.max.bytes," : "group.ttl";
+        group->is_early ? "a day, with a backlog above the history's size limit," : "group.ttl";
     evb_log(&bus->log, EVBUS_LOG_INFO, "the group %.64s of %.255s has had no member for %s",
             group->name, type, group->is_early ? "a day" : "group.ttl");
     if (group->entries == 0)

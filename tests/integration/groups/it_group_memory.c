@@ -131,11 +131,29 @@ START_TEST(removed_group_holds_nothing)
 }
 END_TEST
 
+/* The backlog of g is above a quarter of maxmemory, and that of the other group is below. */
+START_TEST(backlog_above_a_quarter_of_the_memory_lasts_a_day)
+{
+    create_group("job.a");
+    create_group("job.b");
+    publish_mib("job.a", 9);
+    publish_mib("job.b", 1);
+    set_end_of_group("job.a", 5 * DAY_MS);
+    set_end_of_group("job.b", 5 * DAY_MS);
+    bus_end(producer);
+    producer = open_bus(NULL, NULL);
+    expect_count(&gaps, 1, SOON);
+    ck_assert_int_eq(server_command(server, "HEXISTS " REGISTRY " " PREFIX "job.a"), 0);
+    ck_assert_int_eq(server_command(server, "HEXISTS " REGISTRY " " PREFIX "job.b"), 1);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("groups on a small server");
     suite_use_fixture(set_up, tear_down);
     suite_add_loop(suite, "displace", other_events_do_not_displace_uncopied_jobs, 120, 2);
     suite_add_loop(suite, "removed", removed_group_holds_nothing, 120, 4);
+    suite_add(suite, "backlog", backlog_above_a_quarter_of_the_memory_lasts_a_day, 120);
     return suite_run(suite, argc, argv);
 }

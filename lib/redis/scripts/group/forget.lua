@@ -6,7 +6,8 @@
 -- ARGV   channel that notifies publishers, how long a group must have been expired before it is removed (ms), the
 --        longest time between two calls of a connected bus (ms), and 1 to record only that this bus is connected.
 --        With a size in bytes and a number of groups to leave out of the list, the script instead lists the groups that
---        may be removed early (split_ttl() in registry.lua), and removes those whose backlog exceeds that size
+--        may be removed early (split_ttl() in registry.lua), and removes those whose backlog exceeds that size.
+--        A size that begins with "+" is the history's default, and is at most a quarter of maxmemory (fit_memory.lua)
 -- reply  {channel, group, entries lost or -1 (its stream was gone), channel, ...}; without streams
 --        {channel, group, stream, channel, ...}; 256 groups at most, the rest with the next calls
 
@@ -14,7 +15,7 @@
 --@include includes/oom.lua
 --@include group/includes/registry.lua
 --@include group/includes/downtime.lua
---@include includes/permitted.lua
+--@include includes/memory_use.lua
 --@include group/includes/copy_hold.lua
 local registry, reply, cursor, most = KEYS[1], {}, '0', 3 * 256
 local cutoff, looks, declared = now - ARGV[2], #KEYS == 1, {}
@@ -24,6 +25,10 @@ for i = 2, #KEYS do declared[KEYS[i]] = true end
 allow_oom(registry)
 discount_downtime(registry, tonumber(ARGV[3]))
 if ARGV[4] == '1' then return reply end
+if most_bytes and not looks and string.sub(ARGV[5], 1, 1) == '+' then
+  local EMPTY_SERVER, _, maxmemory = 1048576, memory_use() -- see fit_memory.lua
+  if maxmemory and maxmemory >= EMPTY_SERVER then most_bytes = math.min(most_bytes, maxmemory / 4) end
+end
 
 -- Removes a group's keys and returns its backlog. Beside the events that wait for their key, a line
 -- has one row for each entry of the stream. It may be large, so it expires outside the script.
