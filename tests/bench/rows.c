@@ -142,6 +142,8 @@ const struct bench_row bench_rows[] = {
     FLEET("many.events", "64 publishers, one event in flight each", "publishers=64", 0.85),
     FLEET("many.jobs", "the same, as jobs", "publishers=64 " JOBS, 0.8),
     FLEET("many.pattern", "the same, as a pattern group's jobs", "publishers=64 jobs=pattern", 0.8),
+    FLEET("catchup.128", "durable catching up", "backlog=200000", 1.5),
+    FLEET("catchup.16k", "the same, 16 KiB", "backlog=10000 size=16384", 1),
     FLEET("far.jobs", "jobs, 20 ms round trip", "delay=20 " JOBS, 0.8),
     FLEET("far.chain", "jobs with follow-ups, 20 ms", "delay=20 jobs=chained", 1),
     FLEET("far.claims", "claims, 20 ms, vs JetStream's jobs", "delay=20 jobs=claimed", 0.6),

@@ -13,6 +13,7 @@ enum { EVB_PACING_MS = 250, EVB_PACING_MAX_BYTES = 4 << 20 };
 /* A grown window is split into this many pages and spread over the round trip, so that Redis, the
  * link and the handler work at the same time. */
 enum { EVB_PIPELINE_DEPTH = 4 };
+enum { EVB_PIPELINE_RANGES = 16 }; /* the depth with ranges (ranges.h), which are smaller */
 
 struct evb_transfer {      /* of one reply */
     int64_t bytes;         /* including the reader's replies that were ahead of it */
@@ -37,7 +38,7 @@ struct evb_pipeline { /* consecutive pages that are in flight together */
         struct evb_sent sent;
         int64_t entries;
         int place; /* in the pipeline when it was sent, from 1 */
-    } pages[EVB_PIPELINE_DEPTH];
+    } pages[EVB_PIPELINE_RANGES];
     int count;
     int64_t entries;     /* of all pages */
     uint64_t end;        /* the number of the last requested entry */

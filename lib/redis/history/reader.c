@@ -3,7 +3,8 @@
  *
  * From a distant server, several pages are in flight. Each is requested by the number of the entry
  * that the previous one should end with, and repeats that entry. If it does not connect to what was
- * delivered, the pipeline is discarded, and a single page finds out why.
+ * delivered, the pipeline is discarded, and a single page finds out why. While nearly all entries
+ * are wanted, the pipeline has plain ranges (ranges.h) instead, also from a nearby server.
  *
  * Redis closes a connection without an error if a reply exceeds client-output-buffer-limit. Pages
  * shrink when they are lost repeatedly, and the smallest ones have only the size of a large entry.
@@ -14,6 +15,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/map.h"
+#include "base/minmax.h"
 #include "event/codec.h"
 #include "event/event.h"
 #include <limits.h>
@@ -27,9 +29,14 @@ enum {
     LARGE_BYTES = 8 << 10, /* a shorter envelope fits any usable limit, and is never skipped */
     TRIALS_MOST = 3
 };
+/* A nearby server needs longer for a range than the round trip. With a window for this time, it
+ * sends the next range while the handler runs. */
+enum { RANGE_TRIP_US = 2000 };
 
 static void on_page(const struct evb_reply *reply, void *user);
 static void on_pipelined(const struct evb_reply *reply, void *user);
+static void on_range(const struct evb_reply *reply, void *user);
+static bool ask_ranges(struct evb_reader *reader, int64_t room);
 
 void evb_reader_init(struct evb_reader *reader, struct evb_stream *stream, struct evb_asks *asks,
                      struct evb_cursor *cursor, const struct evb_reader_hooks *hooks, void *user)
@@ -56,8 +63,15 @@ static void drop_held(struct evb_reader *reader)
 
 /* ---- requests ---- */
 
+static void drop_ranges(struct evb_reader *reader)
+{
+    evb_ranges_free(reader->ranges);
+    reader->ranges = NULL;
+}
+
 static void seek(struct evb_reader *reader)
 {
+    drop_ranges(reader);
     reader->step_count = evb_cursor_steps(reader->cursor, reader->steps);
     reader->step = 0;
     reader->stage = reader->step_count ? EVB_READER_SEEKS : EVB_READER_READS;
@@ -122,24 +136,31 @@ static void end_request(struct evb_reader *reader)
         *reader->stream->sole_reader = NULL;
 }
 
+/* The pipeline has changed by so many pages. One of ranges counts as no deeper than any other. */
 static void count_pipelined(const struct evb_reader *reader, int pages)
 {
+    int count = reader->pipeline.count;
     if (reader->queue)
-        reader->queue->pipelined += pages;
+        reader->queue->pipelined +=
+            (int)(evb_min(count, EVB_PIPELINE_DEPTH) - evb_min(count - pages, EVB_PIPELINE_DEPTH));
 }
 
 static void forget_pipeline(struct evb_reader *reader)
 {
-    count_pipelined(reader, -reader->pipeline.count);
-    if (reader->pipeline.count > 0)
+    int pages = reader->pipeline.count;
+    if (pages > 0) {
         evb_asks_forget(reader->asks, &reader->pipeline);
+        reader->range_bytes = 0;
+    }
     reader->pipeline.entries = reader->pipeline.count = 0;
+    count_pipelined(reader, -pages);
     evb_timer_fini(&reader->spacer);
 }
 
 static void forget_request(struct evb_reader *reader)
 {
     forget_pipeline(reader);
+    drop_ranges(reader);
     if (!evb_list_empty(&reader->read.node))
         evb_list_remove(&reader->read.node);
     else if (reader->asked)
@@ -216,6 +237,8 @@ static void ask(struct evb_reader *reader, enum evb_reader_request request)
     drop_held(reader);
     if (reader->inside && reader->link != reader->asks->link->epoch) /* another server, perhaps */
         seek(reader);
+    if (request == EVB_READER_PAGE && ask_ranges(reader, room))
+        return;
 
     struct evb_page_request *page = &reader->read.request;
     reader->request = *reader->stream->sole_reader ? EVB_READER_PAGE : request;
@@ -242,7 +265,8 @@ void evb_reader_go(struct evb_reader *reader)
 
 int64_t evb_reader_page_size(struct evb_reader *reader)
 {
-    return evb_prefetch_update(&reader->page, evb_clock_mono_us(), reader->asks->round_trip_us);
+    int64_t trip_us = evb_max(reader->asks->round_trip_us, reader->ranges ? RANGE_TRIP_US : 0);
+    return evb_prefetch_update(&reader->page, evb_clock_mono_us(), trip_us);
 }
 
 /* Requests the newest entry that is older than the step, if there is one. */
@@ -281,6 +305,7 @@ void evb_reader_start(struct evb_reader *reader)
         reader->cursor->proven_ms = 0; /* the server's clock was set back */
     seek(reader);
     reader->read.received = 0;
+    reader->range_bytes = EVB_PAGE_BYTES;
     reader->running = true;
     if (check_unstored(reader))
         evb_reader_go(reader);
@@ -323,6 +348,7 @@ static void join(struct evb_reader *reader)
     size_t count = reader->held_count;
     unsigned run = reader->run;
     enum evb_taken taken = EVB_TAKEN;
+    drop_ranges(reader);
     reader->held = NULL;
     reader->held_count = reader->held_room = 0;
     for (size_t i = 0; i < count; i++) {
@@ -368,6 +394,53 @@ static void note_transfer(struct evb_reader *reader, int64_t bytes, struct evb_s
         evb_pacing_next_budget(reader->budget, &transfer, reader->stream->set.lease_ms);
 }
 
+static void push_page(struct evb_reader *reader, int64_t entries)
+{
+    drop_held(reader);
+    reader->request = EVB_READER_PAGE;
+    evb_pipeline_push(&reader->pipeline, entries, evb_page_sent_now(reader->asks));
+    count_pipelined(reader, 1);
+}
+
+static bool may_pipeline(const struct evb_reader *reader)
+{
+    return !reader->pipeline.rest && !reader->shrinks && !needs_small_page(reader) &&
+           (!reader->queue || evb_read_queue_allows_pipelining(reader->queue));
+}
+
+/* Fills the pipeline with ranges. False: the next page must come from read.lua. A range begins at a
+ * position, so it can follow only the reader or a whole range. */
+static bool ask_ranges(struct evb_reader *reader, int64_t room)
+{
+    struct evb_pipeline *pipeline = &reader->pipeline;
+    if (!reader->ranges || !may_pipeline(reader))
+        return false;
+    evb_ranges_advance(reader->ranges, reader->cursor->epoch, reader->at.n);
+    pipeline->end = pipeline->count > 0 ? pipeline->end : reader->at.n;
+
+    while (pipeline->count < EVB_PIPELINE_RANGES) {
+        int64_t in_flight;
+        const struct evb_range *range = evb_ranges_find(reader->ranges, pipeline->end, &in_flight);
+        if (!range || !range->bytes ||
+            range->bytes > evb_min(reader->budget / EVB_PIPELINE_DEPTH, reader->range_bytes))
+            return false;
+        int64_t left = (int64_t)(range->last.n - pipeline->end);
+        int64_t entries = evb_min(left, room - pipeline->entries);
+        bool is_first = pipeline->count == 0;
+        bool fits = entries >= (pipeline->count == 1 ? 1 : left) &&
+                    in_flight + range->bytes <= evb_min(reader->budget, reader->range_bytes) &&
+                    reader->asks->count < 2 * (size_t)EVB_PIPELINE_RANGES; /* of all readers */
+        if (!is_first && (!fits || range->after.n != pipeline->end))
+            break;
+        if (!evb_ranges_read(reader->ranges, is_first ? reader->at : range->after, range->last,
+                             entries, on_range, pipeline))
+            return false;
+        push_page(reader, entries);
+        reader->asked = true;
+    }
+    return true;
+}
+
 static bool ask_pipelined(struct evb_reader *reader, int64_t entries)
 {
     struct evb_pipeline *pipeline = &reader->pipeline;
@@ -380,13 +453,9 @@ static bool ask_pipelined(struct evb_reader *reader, int64_t entries)
     bool sent = is_current && evb_stream_read_page(reader->stream, reader->asks, from, entries + 1,
                                                    EVB_PAGE_BYTES, &filter, on_pipelined, pipeline);
     evb_buf_fini(&patterns);
-    if (!sent)
-        return false;
-    drop_held(reader);
-    reader->request = EVB_READER_PAGE;
-    evb_pipeline_push(pipeline, entries, evb_page_sent_now(reader->asks));
-    count_pipelined(reader, 1);
-    return true;
+    if (sent)
+        push_page(reader, entries);
+    return sent;
 }
 
 static void on_spacer(void *user);
@@ -394,10 +463,11 @@ static void on_spacer(void *user);
 static void fill_pipeline(struct evb_reader *reader)
 {
     struct evb_pipeline *pipeline = &reader->pipeline;
-    if (reader->shrinks || needs_small_page(reader) ||
-        (reader->queue && !evb_read_queue_allows_pipelining(reader->queue)))
+    if (!may_pipeline(reader))
         return;
     int64_t room = reader->hooks->room(reader->user), wait_ms = 0;
+    if (room > 0 && ask_ranges(reader, room))
+        return;
     int64_t entries = evb_pipeline_page(room, reader->budget, pipeline->entry_bytes);
     bool more =
         entries > 0 && (pipeline->count > 0 || pipeline->end + (uint64_t)room < pipeline->last);
@@ -419,6 +489,16 @@ static void on_spacer(void *user)
         fill_pipeline(reader);
 }
 
+/* A range has unwanted entries too, and is discarded if the backlog is full. So those in flight
+ * have at most as many bytes as the reader has used since the last waste. */
+static void note_use(struct evb_reader *reader, struct evb_page_size size, uint64_t span)
+{
+    bool is_dense = 16 * (uint64_t)size.events >= 15 * span;
+    reader->range_bytes = is_dense ? reader->range_bytes + size.bytes : 0;
+    if (is_dense && size.events > 0 && !reader->ranges && may_pipeline(reader))
+        reader->ranges = evb_ranges_new(reader->stream, reader->asks);
+}
+
 /* `page` has just advanced the reader by `span` entries. If the filter has left out most of them,
  * single pages are faster, because they count only what they return. */
 static void read_on(struct evb_reader *reader, const struct evb_reply *page, uint64_t span)
@@ -426,6 +506,7 @@ static void read_on(struct evb_reader *reader, const struct evb_reply *page, uin
     struct evb_pipeline *pipeline = &reader->pipeline;
     struct evb_page_size size = evb_page_size_of(page);
     struct evb_position last;
+    note_use(reader, size, span);
     if (pipeline->rest > 0) {
         pipeline->rest--;
     } else if (2 * (uint64_t)size.events > span &&
@@ -805,7 +886,7 @@ static void on_page(const struct evb_reply *reply, void *user)
     }
 }
 
-static bool connects(const struct evb_reader *reader, const struct evb_reply *page)
+static bool repeats_last_entry(const struct evb_reader *reader, const struct evb_reply *page)
 {
     if (!evb_stream_is_page(page) || page->count == EVB_PAGE_HEAD || is_another(reader, page))
         return false;
@@ -815,9 +896,8 @@ static bool connects(const struct evb_reader *reader, const struct evb_reply *pa
            evb_position_compare(at, reader->at) <= 0;
 }
 
-static void on_pipelined(const struct evb_reply *reply, void *user)
+static void take_pipelined(struct evb_reader *reader, const struct evb_reply *reply, bool connects)
 {
-    struct evb_reader *reader = evb_container(user, struct evb_reader, pipeline);
     struct evb_pipelined request = evb_pipeline_pop(&reader->pipeline);
     bool is_awaited = reader->asked;
     count_pipelined(reader, -1);
@@ -825,11 +905,32 @@ static void on_pipelined(const struct evb_reply *reply, void *user)
     if (!reply) {
         forget_pipeline(reader);
         on_page(NULL, reader);
-    } else if (is_awaited && connects(reader, reply) && !is_outdated(reader)) {
+    } else if (is_awaited && connects && !is_outdated(reader)) {
         note_transfer(reader, evb_page_size_of(reply).bytes * request.place, request.sent);
         take_page(reader, reply);
     } else {
         evb_pipeline_miss(&reader->pipeline);
         evb_reader_go(reader);
     }
+}
+
+static void on_pipelined(const struct evb_reply *reply, void *user)
+{
+    struct evb_reader *reader = evb_container(user, struct evb_reader, pipeline);
+    take_pipelined(reader, reply, repeats_last_entry(reader, reply));
+}
+
+static void on_range(const struct evb_reply *reply, void *user)
+{
+    struct evb_reader *reader = evb_container(user, struct evb_reader, pipeline);
+    struct evb_reply *page =
+        reply && reader->ranges ? evb_ranges_page(reader->ranges, reply, reader->at.n) : NULL;
+    struct evb_buf patterns;
+    struct evb_filter filter = {0};
+    make_filter(reader, &patterns, &filter);
+    if (page && evb_ranges_is_wasteful(page, &filter))
+        reader->range_bytes = -evb_page_size_of(page).bytes; /* cancels note_use() */
+    evb_buf_fini(&patterns);
+    take_pipelined(reader, page ? page : reply, page != NULL);
+    evb_free(page);
 }

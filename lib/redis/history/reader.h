@@ -14,6 +14,7 @@
 #include "base/timer.h"
 #include "redis/history/cursor.h"
 #include "redis/history/laps.h"
+#include "redis/history/ranges.h"
 #include "redis/history/read_queue.h"
 
 enum { EVB_READER_PAGE_LEAST = 256 }; /* entries */
@@ -85,8 +86,10 @@ struct evb_reader {
     int64_t budget;           /* bytes that may be in flight; 0: not chosen yet */
     struct evb_sent sent;     /* of the last request outside the pipeline */
     struct evb_pipeline pipeline;
-    struct evb_laps laps;    /* outlast a connection; the owner resets them */
-    struct evb_timer spacer; /* for the next pipelined request; initialized on demand */
+    struct evb_ranges *ranges; /* owned; NULL: all pages come from read.lua */
+    int64_t range_bytes;       /* that ranges in flight may have: see note_use() */
+    struct evb_laps laps;      /* outlast a connection; the owner resets them */
+    struct evb_timer spacer;   /* for the next pipelined request; initialized on demand */
     enum evb_reader_stage stage;
     struct evb_step steps[EVB_STEPS]; /* to begin at, the newest first */
     size_t step_count, step;

@@ -122,25 +122,6 @@ local function add_events(entry)
   return not more
 end
 
--- A shortcut for catching up, which saves six function calls for each event. Adds the leading entries that are single,
--- known to be wanted and within all limits, and returns their number.
-local function add_plain_entries(entries)
-  local count, bytes, limit = 0, 0, math.min(room, reply_room)
-  for i = 1, (filter.id or filter.correlation) and 0 or math.min(#entries, most) do
-    local entry, row_at = entries[i], at + 3 * count
-    local fields = entry[2]
-    local channel, event = fields[HISTORY.channel], fields[HISTORY.event]
-    if not event or fields[HISTORY.count] or not verdicts[channel] or longest > 0 and #event > longest then break end
-    local sum = bytes + #channel + #event + 64
-    if sum >= limit then break end
-    reply[row_at + 1], reply[row_at + 2], reply[row_at + 3], count, bytes = entry[1], channel, event, i, sum
-  end
-  if count > 0 then run_end = nil end
-  at, most, returned, seen = at + 3 * count, most - count, returned + count, seen + count
-  room, reply_room, spent = room - bytes, reply_room - bytes, spent + bytes
-  return count
-end
-
 -- The position to read back from may be inside a bundle, whose entry follows it. Returns whether the reply is full.
 local function read_enclosing_bundle()
   if not (string.find(bundled, ' ') and string.find(from, '%d')) then return false end
@@ -156,7 +137,7 @@ local function read_pages()
   local page, largest_page = 1, newest_large > (first == '' and before or number_of(first) - 1) and 2 or 16
   while not (back and is_before_all()) do
     local entries = redis.call(back and 'XREVRANGE' or 'XRANGE', stream, from, till, 'COUNT', page)
-    for i = back and 1 or add_plain_entries(entries) + 1, #entries do
+    for i = 1, #entries do
       local entry = entries[i]
       if room <= 0 or most <= 0 or not (is_wanted(entry) and add_events or leave_out)(entry) then
         if early_pages then use_summaries(entries, i - 1) end
