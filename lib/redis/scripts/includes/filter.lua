@@ -72,7 +72,7 @@ end
 -- It knows the timestamp of the default wire format only.
 local function wants_time(event)
   if not filter.earliest and not filter.latest then return true end
-  local id = string.match(event, '^{"node":"%x+","local":%a+,"seq": *%d+,"eventId":"()')
+  local id = string.match(event, '^{"node":"%x+","local":%a+,"seq": *%d+[,":%w]-,"eventId":"()') -- with or without sig
   local after = id and string.find(event, '","type":', id, true)
   local time = after and string.match(event, '^","type":"[^"]*","version":"[^"]*","timestamp":"([^"]*)"', after)
   return not time or time >= (filter.earliest or time) and time <= (filter.latest or time)
