@@ -14,8 +14,11 @@ typedef bool (*evb_absence_fn)(evbus_sub *sub, const struct evb_partition *part)
  * for the channel again. */
 void evb_absence_begin(struct evb_via *via, struct evb_partition *part, evb_absence_fn agrees,
                        void (*left)(evbus_sub *sub, const struct evb_partition *part));
-/* Redis has confirmed or refused a topic. If the bus had left it, the absence ends, and the events
- * that the history cannot replace are reported as after an outage. */
+/* Returns to the channel in each partition where `is_idle` is true of all its remote subscriptions.
+ * It runs under the registry's lock. A call soon after another one does nothing. */
+void evb_absence_review(struct evbus *bus, struct evb_via *via, evb_absence_fn is_idle);
+/* Redis has confirmed or refused a topic. If the bus had left it, the absence ends with a gap for
+ * each of its patterns. */
 void evb_absence_end(struct evb_partition *part, const struct evb_topic *topic);
 
 #endif

@@ -15,6 +15,7 @@ struct evb_via { /* one channel or pattern on the wire */
     uint64_t left;              /* bits: live, but unsubscribed for now; see absence.h */
     int64_t left_ms;            /* server time: since when any bit is set */
     int64_t recheck_ms;         /* monotonic: no absence begins before */
+    int64_t review_ms;          /* monotonic: evb_absence_review() does nothing before */
     int64_t warned_ms;          /* monotonic: when an absence was last logged */
     int wire;                   /* EVB_WIRE_* */
     enum evb_right lacks;       /* REFUSED: what is missing */

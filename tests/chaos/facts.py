@@ -131,7 +131,8 @@ def may_be_lost(run: Run, event: Event) -> bool:
 
 
 def covers(run: Run, gap: Gap, sub: Subscription, event: Event) -> bool:
-    if gap.cause == "dropped" or gap.pattern not in (None, sub.pattern, event.type):  # The former never reached Redis.
+    # Dropped events never reached Redis. Every absence ends with "unkept", which must not mask another missing gap.
+    if gap.cause in ("dropped", "unkept") or gap.pattern not in (None, sub.pattern, event.type):
         return False
     times = [run.time_of(position) for position in event.positions]
     if not has_history(sub.process):  # It went out between the publish call and the report.

@@ -29,6 +29,7 @@ CONFLICT_WARNINGS = {"key": "members use both key=|the backlog was queued with k
                      "group.reclaim": "members reclaim events after both"}
 OVERFLOW_WARNING = r"(\S+): \d+ events? will be redelivered, .* overflowed the outbox"
 NAME_WARNING = r"(\S+): durable: the name is in use by \S+, whose lease lasts another (\d+) ms"
+ABSENCE_WARNING = "it reads only the history until it has caught up"
 LOSS_WARNING = "Redis has lost up to|Redis has no record of this bus"
 
 
@@ -80,6 +81,7 @@ class Process:
     conflicts: set[tuple[str, str]] = field(default_factory=set)  # the groups and options that it has warned about
     overflows: set[str] = field(default_factory=set)  # the patterns whose follow-ups overflowed its outbox
     loss_reports: list[float] = field(default_factory=list)  # when it warned that Redis had forgotten its events
+    first_absence: float = inf  # when it first warned that it had left a channel to catch up
     disputes: list[Span] = field(default_factory=list)  # a member with a shorter group.reclaim could take its jobs
 
     @property
@@ -513,6 +515,8 @@ class ProcessReader(Reader):
             self.process.foreign_leases.append((match[1], (self.at, self.at + int(match[2]) / 1000)))
         if re.search(LOSS_WARNING, " ".join(words)):
             self.process.loss_reports.append(self.at)
+        if ABSENCE_WARNING in " ".join(words):
+            self.process.first_absence = min(self.process.first_absence, self.at)
 
     def on_publish(self, event_id: str, kind: str, event_type: str, key: str, thread: str, delay_ms: str) -> None:
         self.run.events[event_id] = Event(event_id, self.process, self.at, kind, event_type, key, thread,

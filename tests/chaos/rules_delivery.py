@@ -260,7 +260,8 @@ def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
             # "outage" also covers the time before the first connection.
             possible = {"trimmed": any(run.trims.values()), "rolled-back": first_outage < gap.at, "outage": True,
                         "dropped": may_drop or may_repeat_refusal(run, gap),
-                        "limit": may_abandon_recovery(process, gap)}
+                        "limit": may_abandon_recovery(process, gap),
+                        "unkept": gap.pattern is not None and process.first_absence <= gap.at}
             if not possible.get(gap.cause):
                 yield Finding(f"{process.name} reported a gap with the cause {gap.cause}", [process])
 

@@ -103,6 +103,7 @@ OVERTAKEN = ["-plain p.1:2", "p.1 0 setting outbox.file f", *killed("p.1", 3.05)
              "journal 3.2 trimmed 0 3100-3", *call("c.1", 5, "plain", 2),
              *(f"c.1 {line}" for sub in SUBSCRIPTIONS for line in (
                  f"3.35 begin {sub} p.2:1 t.a 3100-3 {7 if sub == 'leader' else '-'} 1", f"3.4 end {sub} p.2:1 0"))]
+ABSENCE = "c.1 1 log 2 the subscription to t.* is behind: it reads only the history until it has caught up"
 SKIPPED = [gap(2.5, 3.1, "trimmed", at=3.3)]
 # The new master has p.1:1, which the subscription has reported as trimmed, until long after the failover.
 TRIMMED_LATER = ["-plain p.1:1", gap(1, 2.5, "trimmed", at=3.8), *ROLLBACK, "journal 4.6 trimmed 0 2000-1", *TRIMMED]
@@ -478,6 +479,11 @@ CASES: list[tuple[str, list[str], str]] = [
     ("an unobserved master may have", UNOBSERVED + ["journal 3.7 promoted"], ""),
     ("it had not resumed yet", UNOBSERVED + ["journal 3.85 promoted"], "remote-delivery"),
     ("a gap without a fault", [gap(1, 4, "trimmed")], "gaps-have-a-cause"),
+    ("an absence ends with a gap", [ABSENCE, gap(1, 4, "unkept", pattern="t.*")], ""),
+    ("such a gap without an absence", [gap(1, 4, "unkept", pattern="t.*")], "gaps-have-a-cause"),
+    ("an absence ends with a gap of the whole bus", [ABSENCE, gap(1, 4, "unkept")], "gaps-have-a-cause"),
+    ("an absence hides a trim", ["-plain p.1:1", ABSENCE, gap(1, 2.5, "unkept", pattern="t.*")] + TRIMMED,
+     "remote-delivery"),
     ("closing ends a recovery", [MODE_CHANGE, gap(4, 5, "limit")] + closed("c.1", 6), ""),
     ("a recovery ends without closing", [MODE_CHANGE, gap(4, 5, "limit")], "gaps-have-a-cause"),
     ("closing reports a gap without an outage", [gap(4, 5, "limit")] + closed("c.1", 6), "gaps-have-a-cause"),

@@ -2,8 +2,11 @@
 #include "harness/gap.h"
 #include "harness/check.h"
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
+
+__attribute__((weak)) bool gap_absences_are_forced = false; /* see fixtures/outrun.c */
 
 static int64_t read_time(const char *text)
 {
@@ -33,4 +36,24 @@ struct gap gap_read(const json_t *json)
     snprintf(gap.cause, sizeof gap.cause, "%s", cause);
     gap.is_absence = strstr(reason, "read only the history") != NULL;
     return gap;
+}
+
+bool gap_is_forced(const struct gap *gap)
+{
+    return gap_absences_are_forced && gap->is_absence;
+}
+
+int64_t gap_count_unforced(const evbus *bus)
+{
+    if (!gap_absences_are_forced)
+        return evbus_stat(bus, "gaps");
+
+    char *text = evbus_metrics_text(bus), *rest;
+    int64_t count = 0;
+    ck_assert(text && strstr(text, "\nevbus_gaps_by_cause_total{"));
+    for (char *line = strtok_r(text, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest))
+        if (strstr(line, "evbus_gaps_by_cause_total{") && !strstr(line, "\"unkept\""))
+            count += strtoll(strrchr(line, ' '), NULL, 10);
+    free(text);
+    return count;
 }

@@ -23,9 +23,10 @@ static int on_gap(evbus_sub *sub, evbus_event *event, void *user)
     struct listener *listener = user;
     json_t *json = json_loads(evbus_event_data(event, NULL), 0, NULL);
     (void)sub;
+    struct gap gap = gap_read(json);
     pthread_mutex_lock(&listener->lock);
-    if (listener->gap_count < LISTENER_GAPS)
-        listener->gaps[listener->gap_count++] = gap_read(json);
+    if (listener->gap_count < LISTENER_GAPS && !gap_is_forced(&gap))
+        listener->gaps[listener->gap_count++] = gap;
     pthread_mutex_unlock(&listener->lock);
     json_decref(json);
     return 0;

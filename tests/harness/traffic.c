@@ -147,14 +147,17 @@ void traffic_expect_even(struct traffic *traffic, const char *what)
 
 /* ---- the other process's losses ---- */
 
-static int read_gaps(struct peer *peer, struct gap gaps[GAPS_MOST])
+/* A forced absence excuses only events that are not stored. */
+static int read_gaps(struct peer *peer, enum traffic_promise promise, struct gap gaps[GAPS_MOST])
 {
     json_t *json = json_loads(peer_ask(peer, "windows"), 0, NULL);
-    int count = (int)json_array_size(json);
+    int count = 0;
     ck_assert_ptr_nonnull(json);
-    ck_assert_int_le(count, GAPS_MOST);
-    for (int i = 0; i < count; i++)
-        gaps[i] = gap_read(json_array_get(json, (size_t)i));
+    for (size_t i = 0; i < json_array_size(json); i++) {
+        ck_assert_int_lt(count, GAPS_MOST);
+        gaps[count] = gap_read(json_array_get(json, i));
+        count += promise == TRAFFIC_MIXED || !gap_is_forced(&gaps[count]);
+    }
     json_decref(json);
     return count;
 }
@@ -211,7 +214,7 @@ void traffic_expect_promise(struct traffic *traffic, struct peer *peer,
                             enum traffic_promise promise, const char *what)
 {
     static struct gap gaps[GAPS_MOST];
-    int count = read_gaps(peer, gaps), lost = 0;
+    int count = read_gaps(peer, promise, gaps), lost = 0;
     long received, doubled, reordered, foreign;
     for (int i = 0; i < TRAFFIC_THREADS; i++) {
         struct traffic_thread *thread = &traffic->threads[i];

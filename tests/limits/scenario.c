@@ -1,6 +1,7 @@
 /* scenario.c - see scenario.h. */
 #include "limits/scenario.h"
 #include "harness/bus.h"
+#include "harness/gap.h"
 #include "harness/must.h"
 #include "harness/until.h"
 #include <stdio.h>
@@ -11,11 +12,14 @@ enum { STALL_MS = 100 * SECOND }; /* longer than the takeover of a job */
 
 atomic_int gap_count;
 
+/* A full link causes absences. Their gaps excuse nothing here, because Redis keeps all events. */
 static int on_gap(evbus_sub *sub, evbus_event *gap, void *user)
 {
     (void)sub, (void)user;
     printf("gap: %s\n", evbus_event_data(gap, NULL));
-    gap_count++;
+    json_t *json = json_loads(evbus_event_data(gap, NULL), 0, NULL);
+    gap_count += !gap_read(json).is_absence;
+    json_decref(json);
     return 0;
 }
 

@@ -43,7 +43,7 @@ struct link {
     char url[40];
 };
 
-extern atomic_int gap_count; /* of all buses of open_bus() */
+extern atomic_int gap_count; /* of all buses of open_bus(), except the gaps that end absences */
 
 /* Unlike the buses of harness/bus.h, it has the default timeouts. `settings` may be NULL. Its log
  * goes to harness/log.h. End it with bus_end(). */

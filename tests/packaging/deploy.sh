@@ -131,7 +131,7 @@ start_stuck_reader() { # it has room for one of the stored jobs, and takes none
     (as_admin env EVBUS_HTTP_LISTEN="$reader" EVBUS_LIBRARY="$B/libevbus.so" PYTHONPATH=examples/python python3 -B -c '
 import evbus, signal
 bus = evbus.Bus()
-jobs = bus.events("job", **{"from": "all", "size": 1})
+jobs = bus.events("job", **{"from": "all", "size": 1, "stall": "1s"})
 signal.pause()') &
     stuck_reader=$!
 }
@@ -269,7 +269,7 @@ check 'the pages of the probes answer' pages_answer
 check 'promtool finds nothing amiss in the metrics' metrics_are_clean
 check 'Prometheus reads the metrics' prometheus_has_rates
 start_stuck_reader
-check 'EvbusSubscriptionBehind fires for a reader that loses ground' fires EvbusSubscriptionBehind "pattern='job'"
+check 'EvbusDegraded fires for a reader that has stalled' fires EvbusDegraded "instance='$reader'"
 check 'every query has an answer' queries_have_answers
 kill "$stuck_reader"
 kill "$service"

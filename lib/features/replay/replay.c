@@ -307,6 +307,8 @@ static void on_live(void *user)
     replay->polls = replay->polls || evb_replay_is_starved(replay);
     if (!replay->polls) /* else the read after the return may be outrun again */
         evb_behind_reset(replay);
+    else
+        evb_behind_end_losing(replay);
     evb_replay_notice_gaps(replay);
     evb_position_store(&replay->unread, (struct evb_position){0, 0});
     evb_replay_end_lag(replay);
@@ -418,6 +420,7 @@ static void lack_history(struct evb_replay *replay)
         give_up(why, replay);
     } else if (!replay->blind) {
         evb_progress_disconnect(&replay->progress);
+        evb_behind_reset(replay);
         replay->blind = true;
         replay->polls = false;
         evb_replay_set_replaying(replay, false);
@@ -543,11 +546,11 @@ static void look(struct evbus *bus)
 
     if (holds_reads)
         EVB_PARTITIONS(bus, part)
-            evb_read_queue_hold(evb_redis_reads(&part->redis));
+            evb_replay_hold_reads(part);
     look_at_awake(bus);
     if (holds_reads)
         EVB_PARTITIONS(bus, part)
-            evb_read_queue_release(evb_redis_reads(&part->redis));
+            evb_replay_release_reads(part);
 }
 
 static void on_decided(struct evb_entry *entry)
@@ -810,7 +813,7 @@ struct evb_progress *evb_replay_attach_paused(evbus_sub *sub, const struct evb_s
                                               const struct evb_moment *from,
                                               const struct evb_replay_holder *holder)
 {
-    if (prepare(sub, part, from, EVB_PROGRESS_PAUSED) != 0)
+    if (prepare(sub, part, from, EVB_PROGRESS_PAUSED) != 0 || evb_behind_name(sub, options) != 0)
         return NULL;
     EVB_REPLAY_EACH(sub, replay) {
         replay->holder = holder;
@@ -909,6 +912,7 @@ static void detach(evbus_sub *sub)
     EVB_REPLAY_EACH(sub, replay) {
         evb_progress_fini(&replay->progress);
         evb_last_free(replay->latest);
+        evb_free(replay->lease_label);
         evb_final_read_free(replay->final);
     }
     if (evb_replay_of(sub))
@@ -967,6 +971,7 @@ const struct evb_feature evb_feature_replay = {.gauges = evb_replay_gauges,
                                                .progress = look,
                                                .close = close_replays,
                                                .clear = clear,
+                                               .fault = evb_behind_fault,
                                                .attach = attach,
                                                .start = on_start,
                                                .wait = wait_for_start,

@@ -1,7 +1,8 @@
 /*
  * replay_behind.h - a subscription that does not catch up. If live events outrun all readers of a
- * channel (redis/history/laps.h), the bus leaves that channel (bus/absence.h). The subscriptions
- * then poll, so each reads once more after the return. Loop only.
+ * channel (redis/history/laps.h), and its other subscriptions are standbys, the bus leaves that
+ * channel (bus/absence.h). The subscriptions then poll, so each reads once more after the return.
+ * Loop only, except evb_behind_name() and evb_behind_fault().
  */
 #ifndef EVB_REPLAY_BEHIND_H
 #define EVB_REPLAY_BEHIND_H
@@ -9,9 +10,16 @@
 
 /* The reader's hook `paged`: leaves the channel or returns to it, and warns of lost ground. */
 void evb_behind_on_page(bool has_lap_ended, void *replay);
-/* Returns to a channel that was left, unless the replay is still outrun. */
+/* Returns to a channel that was left, unless the replay is still outrun. A standby returns only
+ * once no other subscription remains. */
 void evb_behind_check_return(struct evb_replay *replay);
-/* The replay is live or paused, so its laps and its warning begin anew. */
+/* Keeps the name of a durable subscription or leader for the health report. 0, or an error. */
+int evb_behind_name(evbus_sub *sub, const struct evb_sub_options *options);
+/* The feature's hook `fault`: a subscription that keeps losing ground degrades the bus. */
+int evb_behind_fault(evbus_sub *sub, char why[EVB_REASON_TEXT]);
+/* The replay has reached the end of the history, even if it must read again. */
+void evb_behind_end_losing(struct evb_replay *replay);
+/* The replay has stopped reading, so its laps and its warning begin anew. */
 void evb_behind_reset(struct evb_replay *replay);
 
 #endif

@@ -54,8 +54,7 @@ static void continue_recovery(struct evb_replay *replay)
         replay->recovers = evb_replay_lists(replay->part->bus)->has_handed_over = true;
         replay->recovered = 0;
     }
-    if (!replay->holder)
-        evb_replay_share_reads(replay);
+    evb_replay_share_reads(replay);
     evb_replay_read_on(replay);
 }
 
@@ -86,13 +85,13 @@ void evb_replay_continue_recovery(struct evb_partition *part, bool prefers_gap)
     lists->announced = 0;
     lists->handed_over_ms = evb_clock_mono_ms();
 
-    evb_read_queue_hold(evb_redis_reads(&part->redis));
+    evb_replay_hold_reads(part);
     struct evb_walk walk = evb_registry_walk(&part->bus->registry);
     while (evb_walk_next(&walk))
         EVB_REPLAY_EACH(walk.sub, replay)
             if (replay->part == part && continues(replay, prefers_gap))
                 continue_recovery(replay);
-    evb_read_queue_release(evb_redis_reads(&part->redis));
+    evb_replay_release_reads(part);
 }
 
 /* The earliest time of an event that the subscription misses by closing; 0: none. A resumable one

@@ -59,20 +59,34 @@ bool evb_replay_notice_gaps(struct evb_replay *replay)
     return any;
 }
 
-/* The holder of a lease must not wait behind thousands of others. Handlers on the loop would block
- * it for the pages of all who share a read. Without a readable history, live events that arrive
- * before the turn would be lost. */
+/* Handlers on the loop would block it for the pages of all who share a read, but holders of a lease
+ * are few. Without a readable history, live events that arrive before the turn would be lost. */
 static bool takes_turns(const struct evb_replay *replay)
 {
     int delivery = replay->sub->deliver;
-    return !replay->holder && !replay->starts_live &&
-           (delivery == EVB_DELIVER_QUEUE || delivery == EVB_DELIVER_WORKERS);
+    return !replay->starts_live &&
+           (replay->holder || delivery == EVB_DELIVER_QUEUE || delivery == EVB_DELIVER_WORKERS);
 }
 
+/* The holder of a lease must not wait behind thousands of others. */
 void evb_replay_share_reads(struct evb_replay *replay)
 {
-    evb_reader_use_queue(&replay->reader, evb_redis_reads(&replay->part->redis),
+    struct evb_redis *redis = &replay->part->redis;
+    evb_reader_use_queue(&replay->reader,
+                         replay->holder ? evb_redis_holder_reads(redis) : evb_redis_reads(redis),
                          replay->part->prefix, replay->sub->entry->pattern);
+}
+
+void evb_replay_hold_reads(struct evb_partition *part)
+{
+    evb_read_queue_hold(evb_redis_holder_reads(&part->redis));
+    evb_read_queue_hold(evb_redis_reads(&part->redis));
+}
+
+void evb_replay_release_reads(struct evb_partition *part)
+{
+    evb_read_queue_release(evb_redis_holder_reads(&part->redis));
+    evb_read_queue_release(evb_redis_reads(&part->redis));
 }
 
 void evb_replay_read_on(struct evb_replay *replay)

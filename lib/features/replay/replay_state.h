@@ -51,6 +51,7 @@ struct evb_replay {
     bool recovers;                          /* it continues the bus's recovery, */
     int recovered;                          /* and has read this many events before it lags */
     bool has_warned;                        /* that it loses ground; see replay_behind.h */
+    atomic_bool is_losing;                  /* any thread: that degrades the bus */
     bool awaits_time;     /* from=AGE: waits for the barrier that gives the server's time */
     bool starts_live;     /* resumable from now without a readable history; not a gap */
     bool may_expire;      /* expired=quiet, until the subscription has first caught up */
@@ -90,6 +91,7 @@ struct evb_replay {
     struct evb_shared_position read;   /* of the last entry read; 0-0: none */
     struct evb_shared_position unread; /* where reading continues; 0-0: not reading */
     struct evb_caught_up caught_up;    /* first replay only */
+    char *lease_label; /* first replay only; owned; fixed after init: " (durable NAME)", or NULL */
 };
 
 /* The subscription's array of replays, one for each partition of its types. NULL: the subscription
@@ -167,6 +169,9 @@ void evb_replay_activate(struct evb_replay *replay);
 bool evb_replay_notice_gaps(struct evb_replay *replay);
 /* From the next start on, the reader takes turns with others, and shares their pages. */
 void evb_replay_share_reads(struct evb_replay *replay);
+/* The reads that begin between these calls can share a command. */
+void evb_replay_hold_reads(struct evb_partition *part);
+void evb_replay_release_reads(struct evb_partition *part);
 /* Activates the replay, and starts reading at its cursor. */
 void evb_replay_read_on(struct evb_replay *replay);
 /* True: no other replay of the subscription lags, so the caller reports the lag. */

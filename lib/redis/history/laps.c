@@ -1,11 +1,15 @@
 /* laps.c - see laps.h. */
 #include "redis/history/laps.h"
+#include "base/minmax.h"
 
 enum { LIVE_EVENTS_MIN = 8 }; /* in a lap; fewer are no load worth avoiding */
 /* Leaving the channel does not help if Redis, the round trip or other channels limit the pace. The
  * bus therefore returns after LOSSES_MAX laps of lost ground (two minutes), and tries again every
  * RETRY_LAPS (ten minutes). */
 enum { LOSSES_MAX = 8, RETRY_LAPS = 40 };
+/* A slow handler needs few pages, so its laps are long. One counts as up to this many, which are
+ * too few for a burst to look like a trend. */
+enum { LAP_WEIGHT_MAX = 3 };
 
 void evb_laps_note_room(struct evb_laps *laps, bool has_room, int64_t now_ms)
 {
@@ -38,10 +42,23 @@ static bool lacks_bandwidth(const struct evb_laps *laps, uint64_t read, uint64_t
            4 * laps->live_events > laps->read_events;
 }
 
+static void follow_trend(struct evb_laps *laps, const struct evb_lap_mark *end, bool has_lost)
+{
+    int weight = (int)evb_min((end->now_ms - laps->start.now_ms) / EVB_LAP_MS, LAP_WEIGHT_MAX);
+    laps->losses = has_lost ? laps->losses + weight : 0;
+    laps->idle_laps = was_idle(laps, end) ? laps->idle_laps + weight : 0;
+
+    uint64_t distance = end->last > end->at ? end->last - end->at : 0;
+    if (distance < laps->losing_distance)
+        laps->losing_distance = 0;
+    if (laps->losses > LOSSES_MAX && !laps->losing_distance)
+        laps->losing_distance = distance;
+}
+
 static void judge(struct evb_laps *laps, const struct evb_lap_mark *end)
 {
     uint64_t read = end->at - laps->start.at, added = end->last - laps->start.last;
-    laps->losses = read < added ? laps->losses + 1 : 0;
+    follow_trend(laps, end, read < added);
 
     bool is_worth_trying = laps->losses % RETRY_LAPS <= LOSSES_MAX;
     /* With the link to itself, a reader keeps its handler busier. That is no reason to go back. */
@@ -84,5 +101,10 @@ bool evb_laps_is_outrun(const struct evb_laps *laps, int64_t now_ms)
 
 bool evb_laps_is_losing(const struct evb_laps *laps)
 {
-    return laps->losses > LOSSES_MAX;
+    return laps->losing_distance > 0;
+}
+
+bool evb_laps_is_link_bound(const struct evb_laps *laps)
+{
+    return laps->idle_laps > LOSSES_MAX;
 }

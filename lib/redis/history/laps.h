@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum { EVB_LAP_MS = 15000 }; /* outlasts a brief burst */ /* outlasts a brief burst */
+enum { EVB_LAP_MS = 15000 }; /* outlasts a brief burst */
 
 struct evb_lap_mark { /* taken after a page */
     int64_t now_ms;   /* monotonic */
@@ -25,6 +25,8 @@ struct evb_laps {              /* all zero: the reader has not begun */
     int64_t waited_ms;         /* for room in the backlog, in this lap */
     int64_t waiting_since_ms;  /* monotonic; 0: the backlog has room */
     int losses;                /* consecutive laps in which the reader fell further behind */
+    int idle_laps;             /* consecutive laps in which it mostly waited for the link */
+    uint64_t losing_distance;  /* entries behind when it began to count as losing; 0: it does not */
     enum evb_lap_verdict {
         EVB_LAP_NORMAL,
         EVB_LAP_SUSPECT, /* outrun if this lap has live events: see evb_laps_inherit() */
@@ -40,7 +42,10 @@ bool evb_laps_advance(struct evb_laps *laps, const struct evb_lap_mark *mark);
 void evb_laps_inherit(struct evb_laps *laps, const struct evb_laps *from);
 
 bool evb_laps_is_outrun(const struct evb_laps *laps, int64_t now_ms);
-/* The reader has fallen further behind for over two minutes, whatever the cause. */
+/* The reader has fallen further behind for over two minutes, whatever the cause. That lasts until
+ * it is closer to the end than it was then, so that one good lap does not split an incident. */
 bool evb_laps_is_losing(const struct evb_laps *laps);
+/* For over two minutes, the link has limited the reader's pace, rather than its consumer. */
+bool evb_laps_is_link_bound(const struct evb_laps *laps);
 
 #endif

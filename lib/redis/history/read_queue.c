@@ -53,6 +53,8 @@ static int limit_of(const struct evb_read_queue *queue)
 {
     if (queue->is_link_full)
         return 1;
+    if (queue->is_urgent)
+        return EVB_READS_MAX;
     return (int)evb_min(READS_MIN + queue->asks->round_trip_us / 1000, EVB_READS_MAX);
 }
 

@@ -38,6 +38,7 @@ struct evb_read_queue {
     /* fixed after init; borrowed */
     struct evb_stream *stream;
     struct evb_asks *asks;
+    bool is_urgent; /* set by the owner: unless the link is full, EVB_READS_MAX is the bound */
 
     struct evb_node waiting;
     struct evb_read_command {

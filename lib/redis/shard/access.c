@@ -128,6 +128,11 @@ struct evb_read_queue *evb_redis_reads(struct evb_redis *redis)
     return &redis->reads;
 }
 
+struct evb_read_queue *evb_redis_holder_reads(struct evb_redis *redis)
+{
+    return &redis->holder_reads;
+}
+
 struct evb_grouped *evb_redis_groups(struct evb_redis *redis)
 {
     return &redis->grouped;

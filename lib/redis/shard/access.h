@@ -50,6 +50,7 @@ struct evb_asks *evb_redis_commands(struct evb_redis *redis);
 struct evb_stream *evb_redis_stream(struct evb_redis *redis);
 struct evb_recovery *evb_redis_recovery(struct evb_redis *redis);
 struct evb_read_queue *evb_redis_reads(struct evb_redis *redis);
+struct evb_read_queue *evb_redis_holder_reads(struct evb_redis *redis);
 struct evb_grouped *evb_redis_groups(struct evb_redis *redis);
 struct evb_subs *evb_redis_subs(struct evb_redis *redis);
 struct evb_type_counts *evb_redis_sent_types(struct evb_redis *redis);

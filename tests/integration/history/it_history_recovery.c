@@ -377,7 +377,13 @@ START_TEST(memory_is_bounded)
            grown);
     if (!suite_sanitized())
         ck_assert_int_le(grown, 12 * 1024);
-    ck_assert_str_eq(peer_ask(peer, "windows"), "[]");
+    json_t *gaps = json_loads(peer_ask(peer, "windows"), 0, NULL);
+    ck_assert(json_is_array(gaps));
+    for (size_t i = 0; i < json_array_size(gaps); i++) {
+        struct gap gap = gap_read(json_array_get(gaps, i));
+        ck_assert_msg(gap_is_forced(&gap), "a gap with the cause %s", gap.cause);
+    }
+    json_decref(gaps);
     peer_stop(peer);
     bus_end(bus);
     server_free(server);

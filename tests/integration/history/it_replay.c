@@ -1,6 +1,7 @@
 /* it_replay.c - subscriptions that read the history: from=, and what they had no room for
  * (full=lag). Once each, in order, and on to what is live without a hole. */
 #include "harness/bus.h"
+#include "harness/gap.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -191,10 +192,18 @@ START_TEST(cut_while_reading)
         server_command(server, part % 2 ? "CLIENT KILL TYPE normal" : "CLIENT KILL TYPE pubsub");
     }
     expect_all(1, each / 10 * 10);
-    ck_assert_int_eq(evbus_stat(to, "gaps"), 0);
+    ck_assert_int_eq(gap_count_unforced(to), 0);
     close_two();
 }
 END_TEST
+
+static int count_gap(evbus_sub *sub, evbus_event *event, void *count)
+{
+    json_t *json = json_loads(evbus_event_data(event, NULL), 0, NULL);
+    struct gap gap = gap_read(json);
+    json_decref(json);
+    return gap_is_forced(&gap) ? 0 : handle_count(sub, event, count);
+}
 
 /* What was let go while it had no room is told, with a count. */
 START_TEST(falls_behind_too_far)
@@ -205,7 +214,7 @@ START_TEST(falls_behind_too_far)
     to = server_bus(server, "history.max.events", "1000", NULL);
     expect_connected(from, SOON);
     expect_connected(to, SOON);
-    bus_subscribe(to, "evbus.gap", NULL, handle_count, &gaps);
+    bus_subscribe(to, "evbus.gap", NULL, count_gap, &gaps);
     evbus_queue *queue = evbus_queue_open(to, "size=100");
     evbus_sub *sub = evbus_queue_subscribe(queue, "t.*", NULL, 0);
     ck_assert_int_eq(evbus_sub_wait(sub, SOON), 0);

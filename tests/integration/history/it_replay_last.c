@@ -1,6 +1,7 @@
 /* it_replay_last.c - from=last: the latest event of each type, oldest first, and then live: from
  * each type's first event on nothing is missing, doubled or out of order. */
 #include "fixtures/replay_last.h"
+#include "harness/gap.h"
 
 enum { TYPES = 3000 };
 
@@ -18,7 +19,7 @@ START_TEST(exact_type)
     ck_assert_int_eq(tally.last[1], 7);
     ck_assert_int_ge(tally.replayed, 1); /* what comes before it is live is read, too */
     ck_assert_int_eq(tally.broken, 0);
-    ck_assert_int_eq(evbus_stat(to, "gaps"), 0);
+    ck_assert_int_eq(gap_count_unforced(to), 0);
     close_two();
 }
 END_TEST
@@ -36,7 +37,7 @@ START_TEST(nothing_there)
     publish_and_flush(from, 4, 1, 3);
     expect_received(6);
     ck_assert_int_eq(tally.broken, 0);
-    ck_assert_int_eq(evbus_stat(to, "gaps"), 0);
+    ck_assert_int_eq(gap_count_unforced(to), 0);
     close_two();
 }
 END_TEST
@@ -111,7 +112,7 @@ START_TEST(published_meanwhile)
     expect_types(types, 3, 8);
     expect_types(types + 50, 3, 8);
     ck_assert_int_ge(tally.replayed, 1);
-    ck_assert_int_eq(evbus_stat(to, "gaps"), 0);
+    ck_assert_int_eq(gap_count_unforced(to), 0);
     close_two();
 }
 END_TEST

@@ -318,19 +318,39 @@ tests:
           - {labels: '{alertname="EvbusOrphanedEvents",instance="stuck"}', value: 1}
           - {labels: '{alertname="EvbusWithoutRedis",instance="outage"}', value: 1}
 
-  - name: subscriptions lose ground, gain, or wait in an outage
+  - name: a durable subscription that loses ground fires one alert
     interval: 1m
     input_series:
-      - {series: 'evbus_history_lag_seconds{instance="losing",bus="shop",pattern="t"}', values: 200+20x15}
-      - {series: 'evbus_history_lag_seconds{instance="gaining",bus="shop",pattern="t"}', values: 900-20x15}
-      - {series: 'evbus_history_lag_seconds{instance="outage",bus="shop",pattern="t"}', values: 200+60x15}
-      - {series: 'evbus_mode{instance="outage",bus="shop",mode="degraded"}', values: 1x15}
+      - {series: 'evbus_healthy{instance="a",bus="shop"}', values: 1x1 0x20}
+      - {series: 'evbus_state{instance="a",bus="shop",state="stalled"}', values: 0x1 1x20}
+      - series: 'evbus_subscription_state{instance="a",bus="shop",state="stalled",kind="durable",name="d",pattern="t"}'
+        values: _x2 1x20
+      - {series: 'evbus_history_lag_seconds{instance="a",bus="shop",pattern="t"}', values: 200+20x22}
+      - {series: 'evbus_fleet_durable_lag_seconds{instance="g",kind="durable",name="d",pattern="t"}', values: 200+20x22}
+      - {series: 'evbus_gaps_by_cause_total{instance="a",bus="shop",cause="unkept"}', values: 0x1 1x9 2x10}
+      - {series: 'evbus_delivery_seconds_bucket{instance="a",bus="shop",path="redis",le="0.25"}', values: 0x22}
+      - {series: 'evbus_delivery_seconds_bucket{instance="a",bus="shop",path="redis",le="+Inf"}', values: 0+100x22}
     promql_expr_test:
-      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
-        eval_time: 15m
+      - expr: count by (alertname) (max_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="EvbusDegraded"}', value: 1}]
+
+  - name: a stalled subscription hides no trimmed events, and nothing of other buses or names
+    interval: 1m
+    input_series:
+      - {series: 'evbus_state{instance="a",bus="shop",state="stalled"}', values: 1x10}
+      - {series: 'evbus_state{instance="b",bus="shop",state="stalled"}', values: 0x10}
+      - series: 'evbus_subscription_state{instance="a",bus="shop",state="stalled",kind="durable",name="d",pattern="t"}'
+        values: 1x10
+      - {series: 'evbus_fleet_durable_lag_seconds{instance="g",kind="durable",name="e",pattern="t"}', values: 400x10}
+      - {series: 'evbus_gaps_by_cause_total{instance="a",bus="shop",cause="trimmed"}', values: 0+1x10}
+      - {series: 'evbus_gaps_by_cause_total{instance="b",bus="shop",cause="unkept"}', values: 0+1x10}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
         exp_samples:
-          - {labels: '{alertname="EvbusSubscriptionBehind",instance="losing"}', value: 1}
-          - {labels: '{alertname="EvbusWithoutRedis",instance="outage"}', value: 1}
+          - {labels: '{alertname="EvbusDurableBehind"}', value: 1}
+          - {labels: '{alertname="EvbusGap"}', value: 2}
 
   - name: two events in a hundred take longer than 100 ms
     interval: 15s

@@ -1,7 +1,7 @@
 /* test_replay_behind.c - the bus leaves a channel whose readers are outrun, and returns to it. The
  * bus runs on the test's loop. The tests keep its pages small, and backdate its laps. */
 #include "bus/interest.h"
-#include "features/replay/replay_state.h"
+#include "features/replay/replay_behind.h"
 #include "fixtures/bus.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
@@ -21,6 +21,7 @@ static evbus *publisher;
 static int sent, subscriber_count;
 static int publish_after; /* the handler of this event publishes another; 0: none */
 static bool is_throttled;
+static int page_events = PAGE_EVENTS; /* while it is */
 static struct subscriber {
     evbus_sub *sub;
     struct recorder got;
@@ -40,7 +41,7 @@ static const struct evb_reader_hooks *replay_hooks, *recovery_hooks;
 
 static int64_t limit_room(int64_t room)
 {
-    return is_throttled && room > PAGE_EVENTS ? PAGE_EVENTS : room;
+    return is_throttled && room > page_events ? page_events : room;
 }
 
 static int64_t replay_room(void *replay)
@@ -104,7 +105,8 @@ static void end(void)
 {
     is_throttled = false;
     for (int i = 0; i < subscriber_count; i++)
-        evbus_unsubscribe(subscribers[i].sub);
+        if (subscribers[i].sub)
+            evbus_unsubscribe(subscribers[i].sub);
     evbus_free(bus);
     turn();
     for (int i = 0; i < subscriber_count; i++)
@@ -176,13 +178,24 @@ static struct subscriber *start_absent(const char *options)
     return behind;
 }
 
-static bool shows_history_only(void)
+static bool health_has(const char *text)
 {
     char *json = evbus_health_json(bus);
     must(json != NULL);
-    bool shows = strstr(json, "\"history_only\"") != NULL;
+    bool has = strstr(json, text) != NULL;
     free(json);
-    return shows;
+    return has;
+}
+
+static bool shows_history_only(void)
+{
+    return health_has("\"history_only\"");
+}
+
+static void expect_gaps_of_absences(int count)
+{
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), count);
+    ck_assert_int_eq(log_count("events of t.*", "read only the history while it caught up"), count);
 }
 
 /* A last event shows that the subscription is live again. */
@@ -205,12 +218,13 @@ START_TEST(outrun_subscription_leaves_its_channel_and_skips_nothing)
     ck_assert(shows_history_only());
     ck_assert_int_eq(evbus_sub_wait(behind->sub, 0), 0);
     ck_assert_int_eq(log_count("the subscription to t.* is behind", "only the history"), 1);
-
     publish(BURST);
+    expect_gaps_of_absences(0);
+
     expect_all(behind);
     ck_assert_int_eq(server_command(real, "PUBSUB NUMPAT"), 1);
     ck_assert(!shows_history_only());
-    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+    expect_gaps_of_absences(1);
 }
 END_TEST
 
@@ -230,6 +244,65 @@ START_TEST(live_subscription_keeps_the_channel)
     await_confirmation(add(_i ? "t.*" : "t.>", _i == 2 ? "scope=local" : ""));
     outrun(reader_of(behind));
     ck_assert_int_eq(is_left(behind), _i == 2);
+    expect_all(behind);
+}
+END_TEST
+
+static const char *const leases[] = {"durable=taken", "leader=taken"};
+
+/* The publisher holds the lease. */
+static struct subscriber *add_standby(const char *options, evbus_sub **holder)
+{
+    static atomic_int handled;
+    *holder = must_confirm(evbus_subscribe(publisher, "t.*", options, handle_count, &handled));
+    EXPECT_SOON((publish(1), handled > 0));
+    open_at(real->url, NULL, NULL);
+    struct subscriber *standby = add("t.*", options);
+    RUN_UNTIL(evb_interest_is_live(standby->sub->entry->via, busy_partition()));
+    publish(STORED);
+    return standby;
+}
+
+START_TEST(standby_agrees_to_leave_and_the_bus_returns_for_it_alone)
+{
+    evbus_sub *holder;
+    struct subscriber *standby = add_standby(leases[_i], &holder);
+    struct subscriber *behind = add("t.*", "from=all");
+    outrun(reader_of(behind));
+    ck_assert(is_left(standby));
+
+    struct evb_via *via = standby->sub->entry->via;
+    via->review_ms = 0;
+    evb_behind_check_return(evb_replay_of(standby->sub));
+    uint64_t before = reader_of(behind)->at.n;
+    RUN_UNTIL(reader_of(behind)->at.n > before + BURST);
+    ck_assert(is_left(standby));
+    expect_gaps_of_absences(0);
+
+    evbus_unsubscribe(behind->sub);
+    behind->sub = NULL;
+    RUN_UNTIL(!is_left(standby));
+    expect_gaps_of_absences(1);
+    evbus_unsubscribe(holder);
+}
+END_TEST
+
+START_TEST(standby_takes_over_during_an_absence)
+{
+    evbus_sub *holder;
+    struct subscriber *standby = add_standby(leases[_i], &holder);
+    struct subscriber *behind = add("t.*", "from=all");
+    outrun(reader_of(behind));
+    ck_assert(is_left(standby));
+
+    page_events = 0; /* the other subscription stays behind */
+    evbus_unsubscribe(holder);
+    RUN_UNTIL(evb_replay_of(standby->sub)->progress.state != EVB_PROGRESS_PAUSED);
+    RUN_UNTIL(!is_left(standby));
+    publish(1);
+    is_throttled = false;
+    evb_replay_advance_soon(behind->sub);
+    RUN_UNTIL(recorder_has(&standby->got, 0, sent));
     expect_all(behind);
 }
 END_TEST
@@ -275,7 +348,7 @@ START_TEST(verdict_outlasts_a_connection)
     RUN_UNTIL(evbus_stat(bus, "connects") == 2);
     RUN_UNTIL(is_left(behind));
     expect_all(behind);
-    ck_assert_int_eq(log_count("only the history"), 1);
+    ck_assert_int_eq(log_count("reads only the history"), 1);
 }
 END_TEST
 
@@ -336,30 +409,6 @@ START_TEST(oversized_event_is_reported_while_another_channel_is_left)
 }
 END_TEST
 
-static void publish_unstored(void)
-{
-    evbus_event *event = evbus_event_new("t.unstored");
-    must(evbus_publish_event(publisher, event, EVBUS_NO_HISTORY) > 0);
-    evbus_event_unref(event);
-    must(evbus_flush(publisher, suite_patience(SOON)) == 0);
-}
-
-START_TEST(unstored_events_are_a_gap)
-{
-    publish(STORED);
-    open_at(real->url, _i ? "history.exclude" : NULL, "t.unstored");
-    struct subscriber *behind = add("t.*", "from=all");
-    await_confirmation(behind);
-    if (!_i)
-        publish_unstored();
-    outrun(reader_of(behind));
-
-    expect_all(behind);
-    ck_assert_int_eq(evbus_stat(bus, "gaps"), 1);
-    ck_assert_int_eq(log_count("events of t.*", "read only the history while it caught up"), 1);
-}
-END_TEST
-
 START_TEST(refused_history_ends_the_absence_with_a_gap)
 {
     struct subscriber *behind = start_absent("from=all");
@@ -374,22 +423,65 @@ START_TEST(refused_history_ends_the_absence_with_a_gap)
 }
 END_TEST
 
-START_TEST(lost_ground_is_logged_once)
+/* A live subscription keeps the channel. */
+static struct evb_reader *begin_laps(struct subscriber *behind)
 {
-    struct subscriber *behind = start_behind("from=all");
     struct evb_reader *reader = reader_of(behind);
     await_confirmation(add("t.*", ""));
     RUN_UNTIL(reader->laps.start.now_ms != 0);
     end_lap(reader);
+    return reader;
+}
 
+static void lose_lap(struct evb_reader *reader, bool is_consumer_slow)
+{
+    publish(BURST);
+    RUN_UNTIL(reader->laps.live_events >= BURST);
+    reader->laps.waited_ms += is_consumer_slow ? 4 * EVB_LAP_MS : 0;
+    end_lap(reader);
+}
+
+static const char *const losers[][2] = {
+    {"from=all", "\"t.* has been losing ground"},
+    {"from=all durable=ledger", "\"t.* (durable ledger) has been losing ground"},
+    {"from=all leader=chief", "\"t.* (leader chief) has been losing ground"}};
+
+START_TEST(lost_ground_degrades_health_and_is_logged_once)
+{
+    struct subscriber *behind = start_behind(losers[_i][0]);
+    struct evb_reader *reader = begin_laps(behind);
     for (int lap = 1; lap <= 11; lap++) {
         evb_replay_lists(bus)->warned_ms = 0;
-        publish(BURST);
-        RUN_UNTIL(reader->laps.live_events >= BURST);
-        end_lap(reader);
+        lose_lap(reader, _i == 0);
         ck_assert_int_eq(log_warnings("the subscription to t.*", "losing ground"), lap > 8);
+        ck_assert_int_eq(health_has("\"status\":\"degraded\""), lap > 8);
     }
+    ck_assert(health_has(losers[_i][1]) && health_has("\"live\":true") && evbus_ready(bus));
+    ck_assert_int_eq(evbus_sub_wait(behind->sub, 0), 0);
+
     expect_all(behind);
+    ck_assert(health_has("\"status\":\"healthy\""));
+}
+END_TEST
+
+START_TEST(resumable_subscription_degrades_health_only_for_its_link)
+{
+    bool is_consumer_slow = _i;
+    publish(STORED);
+    open_at(real->url, NULL, NULL);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    struct subscriber stream = {
+        .sub = evbus_queue_subscribe(queue, "t.*", "resumable=yes from=all", 0)};
+    must(stream.sub != NULL);
+    throttle_replay(reader_of(&stream));
+
+    struct evb_reader *reader = begin_laps(&stream);
+    for (int lap = 0; lap < 9; lap++)
+        lose_lap(reader, is_consumer_slow);
+    ck_assert(evb_laps_is_losing(&reader->laps));
+    ck_assert_int_eq(health_has("\"status\":\"healthy\""), is_consumer_slow);
+    evbus_unsubscribe(stream.sub);
+    evbus_queue_free(queue);
 }
 END_TEST
 
@@ -415,7 +507,8 @@ START_TEST(outrun_recovery_hands_over_and_leaves_only_busy_channels)
     ck_assert_int_eq(log_count("only the history"), 1);
     expect_all(first);
     expect_all(second);
-    ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
+    ck_assert_int_ge(evbus_stat(bus, "gaps"), 1);
+    expect_gaps_of_absences((int)evbus_stat(bus, "gaps"));
 }
 END_TEST
 
@@ -450,6 +543,31 @@ START_TEST(time_limit_of_an_outrun_recovery_spans_connections)
     RUN_UNTIL(!recovery->running);
     busy_partition()->redis.recovery.spent_ms += 3600000;
     RUN_UNTIL(log_count("may be missing", "recovery.max.time") == 1);
+}
+END_TEST
+
+/* The others' queue is held, so they wait for as long as the holder could wait behind them. */
+START_TEST(lease_holder_never_waits_behind_thousands_of_readers)
+{
+    enum { CROWD = 3000 };
+    publish(STORED);
+    open_at(real->url, NULL, NULL);
+    struct evb_read_queue *reads = evb_redis_reads(&busy_partition()->redis);
+    evb_read_queue_hold(reads);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    static evbus_sub *crowd[CROWD];
+    for (int i = 0; i < CROWD; i++)
+        must((crowd[i] = evbus_queue_subscribe(queue, "t.*", "from=all", i)) != NULL);
+    for (int i = 0; i < CROWD; i++)
+        RUN_UNTIL(!evb_list_empty(&evb_replay_of(crowd[i])->reader.read.node));
+
+    expect_all(add("t.*", _i ? "from=all leader=l" : "from=all durable=d"));
+    ck_assert_int_eq(evbus_queue_next(queue, 0, &(evbus_event *){NULL}, NULL), 0);
+
+    for (int i = 0; i < CROWD; i++)
+        evbus_unsubscribe(crowd[i]);
+    evbus_queue_free(queue);
+    evb_read_queue_release(reads);
 }
 END_TEST
 
@@ -497,12 +615,21 @@ int main(int argc, char **argv)
     tcase_add_test(tests, resent_event_of_the_absence_is_a_duplicate);
     tcase_add_loop_test(tests, oversized_event_is_reported_while_another_channel_is_left, 0,
                         (int)EVB_COUNT(overlaps));
-    tcase_add_loop_test(tests, unstored_events_are_a_gap, 0, 2);
     tcase_add_test(tests, refused_history_ends_the_absence_with_a_gap);
-    tcase_add_test(tests, lost_ground_is_logged_once);
+    tcase_add_loop_test(tests, lost_ground_degrades_health_and_is_logged_once, 0,
+                        (int)EVB_COUNT(losers));
+    tcase_add_loop_test(tests, resumable_subscription_degrades_health_only_for_its_link, 0, 2);
     tcase_add_test(tests, outrun_recovery_hands_over_and_leaves_only_busy_channels);
     tcase_add_loop_test(tests, recovery_continues_for_those_that_cannot_read, 0, 2);
     tcase_add_test(tests, time_limit_of_an_outrun_recovery_spans_connections);
+    tcase_add_loop_test(tests, lease_holder_never_waits_behind_thousands_of_readers, 0, 2);
     tcase_add_test(tests, partition_leaves_its_part_of_a_pattern);
+
+    TCase *standbys = tcase_create("standby");
+    suite_add_tcase(suite, standbys);
+    suite_set_timeout(standbys, 60);
+    tcase_add_checked_fixture(standbys, start, end);
+    tcase_add_loop_test(standbys, standby_agrees_to_leave_and_the_bus_returns_for_it_alone, 0, 2);
+    tcase_add_loop_test(standbys, standby_takes_over_during_an_absence, 0, 2);
     return suite_run(suite, argc, argv);
 }

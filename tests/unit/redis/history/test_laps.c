@@ -96,8 +96,50 @@ START_TEST(verdict_without_gain_is_suspended_for_eight_minutes)
         ck_assert_int_eq(run_lap(losing), lap <= 8 || (lap >= 40 && lap <= 48));
         ck_assert_int_eq(evb_laps_is_losing(&laps), lap > 8);
     }
+}
+END_TEST
+
+START_TEST(losing_lasts_until_the_reader_is_closer_than_at_its_start)
+{
+    for (int lap = 0; lap < 11; lap++)
+        run_lap(losing);
+    run_lap((struct lap){.read = 1100, .added = 700});
+    ck_assert(evb_laps_is_losing(&laps));
     run_lap((struct lap){.read = 701, .added = 700});
     ck_assert(!evb_laps_is_losing(&laps));
+}
+END_TEST
+
+START_TEST(burst_between_gains_is_no_trend)
+{
+    for (int lap = 1; lap <= 40; lap++) {
+        run_lap(lap % 9 ? losing : (struct lap){.read = 701, .added = 700});
+        ck_assert(!evb_laps_is_losing(&laps));
+    }
+}
+END_TEST
+
+START_TEST(three_long_laps_are_a_trend)
+{
+    for (int lap = 1; lap <= 3; lap++) {
+        mark.at += 5;
+        mark.last += 7;
+        mark.now_ms += 20 * (int64_t)EVB_LAP_MS;
+        ck_assert(evb_laps_advance(&laps, &mark));
+        ck_assert_int_eq(evb_laps_is_losing(&laps), lap == 3);
+    }
+}
+END_TEST
+
+START_TEST(link_bound_needs_consecutive_idle_laps)
+{
+    for (int lap = 1; lap <= 9; lap++) {
+        run_lap(losing);
+        ck_assert_int_eq(evb_laps_is_link_bound(&laps), lap == 9);
+    }
+    run_lap((struct lap){.read = 5, .added = 7, .waited_ms = EVB_LAP_MS});
+    run_lap(losing);
+    ck_assert(!evb_laps_is_link_bound(&laps));
 }
 END_TEST
 
@@ -148,6 +190,10 @@ int main(int argc, char **argv)
     tcase_add_test(tests, busy_reader_stays_outrun_while_it_gains);
     tcase_add_test(tests, verdict_ends_while_the_backlog_stays_full);
     tcase_add_test(tests, verdict_without_gain_is_suspended_for_eight_minutes);
+    tcase_add_test(tests, losing_lasts_until_the_reader_is_closer_than_at_its_start);
+    tcase_add_test(tests, burst_between_gains_is_no_trend);
+    tcase_add_test(tests, three_long_laps_are_a_trend);
+    tcase_add_test(tests, link_bound_needs_consecutive_idle_laps);
     tcase_add_test(tests, busy_reader_can_lose_ground);
     tcase_add_test(tests, rollback_restarts_the_lap);
     tcase_add_loop_test(tests, inherited_verdict_needs_live_events, 0, 2);
