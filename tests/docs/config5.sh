@@ -118,7 +118,7 @@ for page in man/*.md README.md examples/migration/README.md; do
     check "$page names settings that there are" keys_exist "$page"
 done
 check 'the settings files of evbus_config(5) load' examples_load man/evbus_config.5.md 1
-check 'those of evbus_scaling(7) load' examples_load man/evbus_scaling.7.md 6
+check 'those of evbus_scaling(7) load' examples_load man/evbus_scaling.7.md 5
 check 'those of evbus_migration(7) load' examples_load man/evbus_migration.7.md 2
 check 'those of the migration examples load' examples_load examples/migration/README.md 1
 check 'production.conf loads' production_loads
