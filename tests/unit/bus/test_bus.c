@@ -231,8 +231,8 @@ START_TEST(by_the_servers_clock)
     struct keeper *keeper = keeper_start(server);
     bus = open_on(1, "history.enabled", "yes", NULL);
     await_mode(EVBUS_MODE_HYBRID);
-    evbus_event *out = request_until(0), *in = request_until(wall_ms + MINUTE_MS);
-    evb_bus_set_deadline(bus->partition, out->exchange, MINUTE_MS);
+    evbus_event *out = request_until(wall_ms + MINUTE_MS), *in = request_until(wall_ms + MINUTE_MS);
+    evb_bus_export_deadline(bus->partition, out->exchange);
     ck_assert_int_eq(out->exchange->deadline_ms, wall_ms + MINUTE_MS);
     expect_near(out->exchange->elsewhere_ms, clocks[_i].elsewhere);
     ck_assert(evb_bus_take_deadline(bus->partition, in));
@@ -258,7 +258,8 @@ START_TEST(by_its_own_clock)
     await_mode(EVBUS_MODE_HYBRID);
     evbus_event *in = request_until(evb_clock_us() / 1000 - 1);
     ck_assert(!evb_bus_take_deadline(bus->partition, in));
-    evb_bus_set_deadline(bus->partition, in->exchange, MINUTE_MS);
+    evb_bus_export_deadline(bus->partition, in->exchange);
+    ck_assert_int_eq(in->exchange->server_deadline_ms, 0);
     ck_assert_int_eq(in->exchange->elsewhere_ms, 0);
     evbus_event_unref(in);
 }
