@@ -47,12 +47,12 @@ static const struct {
     {"XLEN", ALL, NO_HISTORY},
     {"XREVRANGE", ALL, NO_HISTORY},
     {"XTRIM", ALL, NO_HISTORY},
-    {"GET", "plain pattern replay durable claim leader ", NO_HISTORY},
-    {"SET", "plain pattern replay durable claim leader ", NO_HISTORY},
+    {"GET", "plain pattern replay durable leader ", NO_HISTORY},
+    {"SET", "plain pattern replay durable leader ", NO_HISTORY},
     {"HSCAN", "plain pattern replay durable claim leader ", NO_HISTORY},
     {"XADD", "plain pattern replay durable claim leader ", NO_HISTORY},
     {"XINFO", "plain pattern replay durable claim leader ", NO_HISTORY},
-    {"EVAL", "plain pattern replay durable claim ", NO_HISTORY},
+    {"EVAL", "plain pattern replay durable ", NO_HISTORY},
     {"TIME", "plain pattern replay durable claim ", NO_HISTORY},
     {"PEXPIRE", "plain pattern replay durable claim ", NO_HISTORY},
     {"HGET", "plain pattern replay durable claim ", NO_HISTORY},
@@ -78,6 +78,8 @@ static bool is_refused(int row, int way)
 {
     if (!strcmp(rows[row].command, "PUBLISH")) /* all may listen, but to nothing */
         return !strcmp(ways[way].name, "group");
+    if (!strcmp(ways[way].name, "claim") && rows[row].loss == NO_HISTORY) /* its events may wait */
+        return false;
     return !works(row, way) || (rows[row].loss == NO_HISTORY && !strcmp(ways[way].name, "durable"));
 }
 

@@ -545,7 +545,7 @@ START_TEST(group_without_members_expires_during_a_skip)
     subscribe_kind(worker, 1);
     bus_end(worker);
     publish(0);
-    advance(23 * HOUR_MS);
+    advance(6 * DAY_MS + 23 * HOUR_MS);
     ck_assert_int_eq(gaps, 0);
     advance(2 * HOUR_MS);
     ck_assert_int_eq(gaps, 1);
