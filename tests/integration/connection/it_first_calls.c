@@ -106,9 +106,9 @@ START_TEST(new_pattern_group_gets_own_events)
     expect_count(&handled, 10, SOON);
     bus_subscribe(bus, "order.>", "group=audit", handle_count, &handled);
     bus_publish(bus, "order.item.added", "7");
-    expect_count(&handled, 11, SOON);
+    expect_count(&handled, 21, SOON); /* the new group also runs the first ten */
     ck_assert_int_eq(evbus_close(bus, suite_patience(SOON)), 0);
-    ck_assert_int_eq(handled, 11);
+    ck_assert_int_eq(handled, 21);
     ck_assert_int_eq(evbus_stat(bus, "gaps"), 0);
     end();
 }
