@@ -163,7 +163,7 @@ class Subscription:
 
     @property
     def retries_in_place(self) -> float:
-        if self.kind not in ("durable", "leader"):
+        if self.kind not in ("durable", "leader") or self.is_queue and self.options.get("ack") != "explicit":
             return 0
         return float(self.options.get("retries", "0" if self.process.released else "inf").replace("forever", "inf"))
 

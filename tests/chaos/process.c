@@ -33,7 +33,7 @@
  *   groups        logs the figures of all groups in Redis
  *   slow MS       handlers with the action share take this long, including those that run
  *   unreliable    steps fail for the first events as the action recover does
- *   fail, recover the handlers of durable subscriptions and leaders fail every event, or no longer
+ *   fail, recover durable subscriptions and leaders that can retry fail every event, or no longer
  *   hurry         handlers no longer sleep, jobs succeed, and operators resume for good
  *   close         also at the end of the input
  */
@@ -80,7 +80,7 @@ struct subscription {
     evbus_queue *queue;
     pthread_t consumers[MAX_THREADS];
     int consumer_count;
-    bool grouped, checkpointed, explicit, returns, cancels, hands_off;
+    bool grouped, retries, explicit, returns, cancels, hands_off;
     atomic_uint taken;
 };
 
@@ -577,7 +577,7 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
     record("begin %s %s %s %s %s %d", s->name, evbus_event_id(event), evbus_event_type(event),
            or_dash(evbus_event_position(event)), or_dash(evbus_event_attr(event, "evbus.fence")),
            is_intact(event));
-    if (failing && s->checkpointed)
+    if (failing && s->retries)
         return fail_in_place(s, event);
     if (s->delay_ms && !hurried)
         poll(NULL, 0, s->delay_ms);
@@ -714,7 +714,8 @@ static void subscribe(const char *words)
                        &step->bytes, &step->depth) == 5,
             words);
     s->grouped = strstr(words, " group=");
-    s->checkpointed = strstr(words, " durable=") || strstr(words, " leader=");
+    s->retries = (strstr(words, " durable=") || strstr(words, " leader=")) &&
+                 (!strcmp(queue, "-") || strstr(words, "ack=explicit"));
     record("subscribe %s", words);
     if (!strcmp(queue, "-")) {
         s->sub = evbus_subscribe(bus, pattern, words + used, on_event, s);

@@ -15,7 +15,7 @@ Bounds = tuple[float, float]
 
 SETTLING_TICKS = 30  # for a result or a timeout to be counted
 REFUSED_TICKS = 30  # to notice a closed connection and fail to open another; the backoff is at most a second
-SILENT_TICKS, DEFAULT_SILENT_TICKS = 200, 800  # longer than any takeover, with the plans' settings and without
+SILENT_TICKS, DEFAULT_SILENT_TICKS = 200, 1100  # longer than any takeover, with the plans' settings and without
 REPLICATION_SECONDS = 1  # by which a replica on a busy machine may lag before it is cut off
 EXHAUSTED_REASON = "all attempts are used up"  # of a job that had no attempt left when it reached the member
 METRICS = {"received": ("events_received_total", "redis"), "replayed": ("events_received_total", "history"),

@@ -18,13 +18,13 @@ TOPOLOGY_CLASSES = {"single": Topology, "sentinel": Sentinel, "cluster": Cluster
                     "proxy": Proxy}
 # The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group's feeder.
 PATIENCE_SECONDS = 20
-DEFAULT_RECLAIM_SECONDS = 60
+DEFAULT_TAKEOVER_SECONDS = 90
 DRAIN_SECONDS = 300  # On a slow link, a group that is ordered by type finishes only ten events a second.
 ACTIVITY = (b" end ", b" report ", b" offered ")
 
 
 def patience_of(plan: Plan) -> int:
-    return PATIENCE_SECONDS + DEFAULT_RECLAIM_SECONDS * ("defaults" in plan.features)
+    return PATIENCE_SECONDS + DEFAULT_TAKEOVER_SECONDS * ("defaults" in plan.features)
 
 
 def drain(fleet: Fleet, history: History, patience: float) -> bool:
