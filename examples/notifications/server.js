@@ -1,4 +1,5 @@
 // server.js - the application. It serves the page, signs a token for each user, and stores and publishes their messages.
+import { randomUUID } from 'node:crypto';
 import { readFile } from 'node:fs/promises';
 import { createServer, get } from 'node:http';
 import { pipeline } from 'node:stream';
@@ -92,11 +93,12 @@ async function sendMessage(request, response, user) {
     const text = form.get('text')?.trim();
     if (!text || (!recipient && form.get('to') !== 'all'))
         return respond(response, 400, 'Choose a recipient and enter a message.');
-    if (!/^[\w-]{1,64}$/.test(form.get('id') ?? ''))
-        return respond(response, 400, 'A message needs an id of at most 64 letters, digits and hyphens.');
+    const chosenId = form.get('id') ?? randomUUID();
+    if (!/^[\w-]{1,64}$/.test(chosenId))
+        return respond(response, 400, 'An id may have at most 64 letters, digits and hyphens.');
 
     // A page that got no response sends the same id again. The prefix keeps one user from taking another's ids.
-    const id = `${user.id}-${form.get('id')}`;
+    const id = `${user.id}-${chosenId}`;
     const type = recipient ? typeOf(recipient) : 'news';
     const earlier = stored.get(type) ?? [];
     if (!earlier.some((message) => message.id === id)) {
