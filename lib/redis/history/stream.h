@@ -117,6 +117,7 @@ struct evb_stream {
     int64_t oom_ms;    /* monotonic: when a call was last refused at maxmemory; 0: never */
     bool told;         /* that it is lacking, in the log */
     bool fence_denied; /* the last one was */
+    bool omits_index;  /* of checkpoints, because a fence with that key was denied */
     int64_t hold_ms;   /* how long a lost permission counts as a temporary refusal */
     int64_t call_denied_ms, fence_denied_ms; /* monotonic: since when; 0: they run */
 
@@ -180,7 +181,7 @@ bool evb_stream_limits_are_due(const struct evb_stream *stream);
 bool evb_stream_fence(struct evb_stream *stream, struct evb_asks *asks, const char *channel,
                       const char *text, bool trims, evb_ask_fn fn, void *user);
 /* Takes the facts from its reply. 0: its first item is what PUBLISH returned. Else EVBUS_EPARSE,
- * EVBUS_EAWAY (retry later) or EVBUS_ENOTSUP (it lacks the history now: send a plain fence). */
+ * EVBUS_EAWAY (retry later) or EVBUS_ENOTSUP (it lacks a key or the history: send another). */
 int evb_stream_fenced(struct evb_stream *stream, const struct evb_reply *reply);
 struct evb_filter { /* see filter.lua; borrowed texts, each of which may be NULL */
     const char *prefix, *patterns;

@@ -290,6 +290,25 @@ START_TEST(holder_of_the_last_release_is_imported_once_it_has_ended)
 }
 END_TEST
 
+/* Its heartbeats also spare the events that another user's durable subscription has not read. */
+START_TEST(user_without_the_index_keeps_the_history)
+{
+    char checkpoint[64], hold[100];
+    store_history(server, "0", checkpoint, 0);
+    snprintf(hold, sizeof hold, "%s %lld", checkpoint, now_ms());
+    server_command(server, "HSET " STREAM_KEY ":state %s %s", "hold totals", hold);
+    server_command(server, "ACL SETUSER app on >secret +@all &* ~evbus:group:* ~evbus:later:* "
+                           "~" STREAM_KEY " ~" STREAM_KEY ":[slm]*");
+
+    evbus *bus = SERVICE("redis.username", "app", "redis.password", "secret", NULL);
+    EXPECT_SOON(server_command(server, "XLEN " STREAM_KEY) < 5);
+    bus_publish(bus, "t", "1");
+    must(evbus_flush(bus, suite_patience(SOON)) == 0);
+    ck_assert_int_eq(server_command(server, "XLEN " STREAM_KEY), 4);
+    bus_end(bus);
+}
+END_TEST
+
 START_TEST(all_checkpoints_of_a_large_index_are_imported)
 {
     enum { KEYS = 600 }; /* more than a page */
@@ -362,6 +381,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, checkpoint_of_the_last_release_counts, 60,
                    sizeof released / sizeof *released);
     suite_add(suite, NULL, holder_of_the_last_release_is_imported_once_it_has_ended, 60);
+    suite_add(suite, NULL, user_without_the_index_keeps_the_history, 60);
     suite_add(suite, NULL, all_checkpoints_of_a_large_index_are_imported, 60);
     return suite_run(suite, argc, argv);
 }

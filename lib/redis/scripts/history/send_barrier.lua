@@ -1,6 +1,6 @@
 -- The heartbeat: publishes a barrier message, reports what the history has, and maintains the history.
 --
--- KEYS   stream, state, latest of each channel, the index of checkpoints (witness.lua)
+-- KEYS   stream, state, latest of each channel, and optionally the index of checkpoints (witness.lua)
 -- ARGV   channel, message, retention (ms), time to live of idle keys (ms), optional bus.role ("" is a service),
 --        optional age (ms) of the first event that the caller published without storing it, or "". A service adds its
 --        settings (limits.lua); "full" if Redis has just refused its events for lack of memory, "keep" if the call must
@@ -154,7 +154,7 @@ note = row[4]
 if last ~= (row[2] or '0-0') then write('HSET', state, 'last', last) end
 
 local has_unreported = KEYS[4] and not read_only and check_unreported(row[11])
-local hold = has_unreported and '0-0' or KEYS[4] and not read_only and oldest_reported(now, row[12])
+local hold = has_unreported and '0-0' or not read_only and oldest_reported(now, row[12])
 local spares = limits and string.sub(settings, 1, 1) == '?' and limits[1] == own_retention
 if hold and spares then key_ttl = whole(HOLD_MS + DAY) end
 if awaits_holds then hold = '0-0' end
