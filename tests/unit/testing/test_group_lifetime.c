@@ -153,7 +153,7 @@ static void leave_copy_unfinished(const char *pattern)
     advance(1000);
     evbus *worker = open_bus(NULL, NULL);
     evbus_queue *queue = evbus_queue_open(worker, "size=4");
-    must_confirm(evbus_queue_subscribe(queue, pattern, "group=g", 0));
+    evbus_unsubscribe(must_confirm(evbus_queue_subscribe(queue, pattern, "group=g", 0)));
     evbus_queue_free(queue);
     must_close(worker);
     ck_assert(report_has("\"copying\":true"));
