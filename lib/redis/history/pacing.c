@@ -7,9 +7,6 @@ enum { LEAST_BYTES = 4 << 10, FIRST_BYTES = 128 << 10 };
 /* Leases and heartbeats wait behind the pages in flight, so their transfer time is limited: to
  * TARGET_US, or on a distant link to TARGET_TRIPS round trips, up to TARGET_MAX_US or a sixth of
  * lease.ttl. */
-/* Leases and heartbeats wait behind the pages in flight, so their transfer time is limited: to
- * TARGET_US, or on a distant link to TARGET_TRIPS round trips, up to TARGET_MAX_US or a sixth of
- * lease.ttl. */
 enum { TARGET_US = EVB_PACING_MS * 1000, TARGET_MAX_US = 1500000 };
 enum { TARGET_TRIPS = 4 }; /* single pages then leave the link idle for a fifth of the time */
 enum { GROWTH = 16 };      /* a traffic shaper lets a short burst pass at full speed */

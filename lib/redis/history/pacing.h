@@ -26,6 +26,7 @@ struct evb_transfer {      /* of one reply */
 struct evb_sent {         /* when a page was requested */
     int64_t at_us;        /* monotonic */
     int64_t receiving_us; /* evb_link_receiving_us() */
+    int64_t busy_ms;      /* of the loop until then */
 };
 
 /* The budget in bytes before the first measurement, behind `pending` other commands. */

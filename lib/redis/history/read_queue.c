@@ -450,16 +450,19 @@ void evb_read_queue_share_event(struct evb_read_queue *queue, evbus_event *event
 
 struct evb_sent evb_page_sent_now(const struct evb_asks *asks)
 {
-    return (struct evb_sent){evb_clock_mono_us(), evb_link_receiving_us(asks->link)};
+    const struct evb_loop *loop = asks->link->loop;
+    return (struct evb_sent){evb_clock_mono_us(), evb_link_receiving_us(asks->link),
+                             loop->busy_ms + evb_loop_lag_ms(loop)};
 }
 
 struct evb_transfer evb_page_transfer(const struct evb_asks *asks, int64_t bytes,
                                       struct evb_sent sent)
 {
     struct evb_sent now = evb_page_sent_now(asks);
+    int64_t blocked_ms = evb_min(evb_loop_longest_ms(asks->link->loop), now.busy_ms - sent.busy_ms);
     return (struct evb_transfer){.bytes = bytes,
                                  .took_us = now.at_us - sent.at_us,
                                  .receiving_us = now.receiving_us - sent.receiving_us,
                                  .round_trip_us = asks->round_trip_us,
-                                 .blocked_us = evb_loop_longest_ms(asks->link->loop) * 1000};
+                                 .blocked_us = blocked_ms * 1000};
 }

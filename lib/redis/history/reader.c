@@ -315,6 +315,10 @@ void evb_reader_stop(struct evb_reader *reader)
 {
     if (reader->asked && reader->asks->link->stage != EVB_LINK_UP)
         note_cut(reader);
+    /* An abandoned page is never measured, and may be what has made a lease expire. */
+    int64_t waited_ms = (evb_clock_mono_us() - reader->sent.at_us) / 1000;
+    if (reader->asked && waited_ms > reader->stream->set.lease_ms / 3)
+        reader->budget = 0;
     forget_request(reader);
     drop_held(reader);
     reader->run++;

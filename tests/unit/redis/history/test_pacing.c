@@ -94,7 +94,7 @@ START_TEST(requests_are_spread_over_the_round_trip)
 {
     struct evb_pipeline pipeline = {0};
     ck_assert_int_eq(evb_pipeline_wait_ms(&pipeline, 1000, 20000), 0);
-    evb_pipeline_push(&pipeline, 100, (struct evb_sent){1000, 0});
+    evb_pipeline_push(&pipeline, 100, (struct evb_sent){.at_us = 1000});
     ck_assert_int_eq(evb_pipeline_wait_ms(&pipeline, 2000, 20000), 3);
     ck_assert_int_eq(evb_pipeline_wait_ms(&pipeline, 9000, 20000), 0);
     pipeline.took_us = 29000; /* Redis needs 9 ms for a page */
