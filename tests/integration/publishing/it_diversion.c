@@ -225,6 +225,7 @@ START_TEST(closing_counts_what_no_consumer_takes)
 {
     open_stalled(1);
     publish(EACH, EVBUS_NO_WAIT);
+    EXPECT_SOON(evbus_stat(bus, "echoes") >= EACH); /* a closing bus would still queue them */
     ck_assert_int_ne(evbus_close(bus, -1), EVBUS_ETIMEDOUT);
     ck_assert_int_eq(evbus_sub_stat(pulled, "dropped"), EACH - SIZE);
 }
