@@ -51,11 +51,11 @@ static const char *const losses[EVB_LACKS] = {
     [EVB_LACK_UNSUBSCRIBE] = "Redis keeps sending the events of ended subscriptions",
     [EVB_LACK_PUNSUBSCRIBE] = "Redis keeps sending the events of ended subscriptions",
     [EVB_LACK_FENCE] = "the heartbeat checks only the connection, not the delivery of messages",
-    [EVB_LACK_GROUPS] = "this process does not know which types have groups, and events that are "
-                        "not stored in the history may bypass them",
+    [EVB_LACK_GROUPS] = ("this process does not know which types have groups, and events that are "
+                         "not stored in the history may bypass them"),
     [EVB_LACK_CONTROL] = "new groups are discovered only at the next heartbeat",
-    [EVB_LACK_CLUSTER] = "it is not known whether this Redis Cluster has several masters, which "
-                         "history, groups, claims and leaders do not work with",
+    [EVB_LACK_CLUSTER] = ("it is not known whether this Redis Cluster has several masters, which "
+                          "history, groups, claims and leaders do not work with"),
     [EVB_LACK_MASTER] = "subscribers can miss stored events after a failover",
 };
 

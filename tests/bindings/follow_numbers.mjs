@@ -1,4 +1,5 @@
 // follow.js passes on the numbers of an event unchanged, from an event stream and from a WebSocket.
+/* global AbortController, EventTarget, MessageEvent, Response */
 import assert from 'node:assert/strict';
 import { follow, followSocket } from '../../examples/notifications/public/follow.js';
 

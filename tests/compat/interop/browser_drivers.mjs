@@ -1,6 +1,5 @@
 // browser_drivers.mjs - one interface to Chromium, Firefox and WebKitGTK, for browsers.mjs.
 // EVB_TEST_CHROMIUM, EVB_TEST_FIREFOX: the browser, if it is not in PATH.
-/* global AbortSignal */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chromium, firefox } from 'playwright-core';
