@@ -133,7 +133,8 @@ sentences_exist() {
 }
 
 # Lower-case words in code spans are fields or counters, except for these options, values and names in Redis.
-others='bind|cause|claim|concurrency|done|flushed|memory|normal|off|omem|outage|owner|seq|size|trimmed|unixsocket|unkept'
+others='bind|cause|claim|concurrency|degraded|done|flushed|memory|normal|off|omem|outage|owner|seq|size'
+others+='|trimmed|unixsocket|unkept'
 
 names_exist() { # fields and counters, functions, errors
     local name bad=0
