@@ -592,30 +592,35 @@ START_TEST(no_memory)
 }
 END_TEST
 
-/* Each allocation fails once when the answer comes: what is won is handled all the same. */
+/* Each allocation after the claim's reply fails once, and the event is still handled. */
 START_TEST(won_without_memory)
 {
+    enum { MAX_DELAY_US = 1000000 }; /* less than the backoff after a refusal */
     bool failed = true;
-    for (int n = 0; failed; n++) {
+    int n = 0;
+    script_known = true; /* so the first reply is not NOSCRIPT */
+    for (; failed; n++) {
         char type[20], handled[20], asked[60], settled[60];
         ck_assert_int_lt(n, 50);
         snprintf(type, sizeof type, "t.%d", n);
         snprintf(handled, sizeof handled, "t.%d ", n);
         snprintf(asked, sizeof asked, "take evbus:claim:c:t.%d ", n);
         snprintf(settled, sizeof settled, "done evbus:claim:c:t.%d ", n);
-        answer_with("", 1);
         publish_id(type);
-        await_call(asked);
+        await_call(asked); /* the bus has not read the reply yet */
+        ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 1);
+        int64_t asked_us = simtime_mono_us();
         failing_at(n, false);
-        scripted_send(server, SCRIPTED_PUBLISHER, "*3\r\n:1\r\n$0\r\n\r\n:0\r\n", 18);
         run_for(base, 2);
         failed = failing_off();
         await(handled);
         expect(handled);
+        ck_assert_int_lt(simtime_mono_us() - asked_us, MAX_DELAY_US);
         await_call(settled);
         ck_assert_int_eq(evbus_sub_stat(sub, "dropped"), 0);
         all_calls[0] = '\0';
     }
+    ck_assert_int_gt(n, 1);
 }
 END_TEST
 
