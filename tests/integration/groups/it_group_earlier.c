@@ -1,6 +1,7 @@
 /* it_group_earlier.c - a new group without from= runs the jobs of the last hour first, unless a
  * group of the same name may have run them. */
 #include "base/list.h"
+#include "fixtures/group_report.h"
 #include "harness/bus.h"
 #include "harness/commandstats.h"
 #include "harness/must.h"
@@ -90,22 +91,13 @@ static void start_worker(const char *pattern, const char *options)
     must_subscribe(worker, pattern, options, handle, &handled);
 }
 
-static bool has_in_report(const char *text)
-{
-    char *report = evbus_groups_json(producer, NULL, suite_patience(SOON));
-    must(report);
-    bool found = strstr(report, text) != NULL;
-    free(report);
-    return found;
-}
-
 /* A last job follows all others, so that `count` is final. It includes that job. */
 static void finish_worker(const char *type, int count)
 {
     store(type, 1);
     is_held = 0;
     EXPECT_SOON(recorder_has(&handled, 0, total) && recorder_received(&handled) >= count);
-    EXPECT_SOON(!has_in_report("\"copying\":true"));
+    EXPECT_SOON(!report_has(producer, "\"copying\":true"));
     must_close(worker);
     ck_assert_int_eq(recorder_received(&handled), count);
     ck_assert_int_eq(handled.doubled + handled.foreign + gaps, 0);
@@ -125,7 +117,7 @@ START_TEST(earlier_jobs_run_before_live_ones)
     is_held = 1;
     start_worker(patterns[_i], "group=g deliver=workers key=all size=4");
     store("job.a", 20);
-    ck_assert(has_in_report("\"copying\":true"));
+    ck_assert(report_has(producer, "\"copying\":true"));
     finish_worker("job.a", total + 1);
     ck_assert_int_eq(handled.reordered, 0);
     ck_assert_int_eq(log_warnings("group g"), 0);

@@ -1,4 +1,5 @@
 /* it_group_start.c - where a new group starts: with from=, and while Redis is unreachable. */
+#include "fixtures/group_report.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/commandstats.h"
@@ -538,15 +539,6 @@ END_TEST
 
 /* ---- figures ---- */
 
-static bool report_has(const char *text)
-{
-    char *report = evbus_groups_json(publisher, NULL, suite_patience(SOON));
-    must(report);
-    bool found = strstr(report, text) != NULL;
-    free(report);
-    return found;
-}
-
 static double number_after(char *text, const char *name, char separator)
 {
     const char *found = text ? strstr(text, name) : NULL;
@@ -560,15 +552,16 @@ START_TEST(the_figures_show_uncopied_events)
     begin(_i);
     publish(2 * WINDOW);
     peer_kill(start_stuck_member());
-    ck_assert(report_has("\"copying\":true"));
+    ck_assert(report_has(publisher, "\"copying\":true"));
     ck_assert_int_eq(evbus_group_pause(publisher, kind->pattern, "g", suite_patience(SOON)), 1);
     bus_end(worker);
     worker = open_connected("group.consumer", "stuck");
     join(worker, "");
-    ck_assert(report_has("\"copying\":true"));
+    ck_assert(report_has(publisher, "\"copying\":true"));
     ck_assert_int_eq(evbus_group_resume(publisher, kind->pattern, "g", suite_patience(SOON)), 1);
     expect_all_without_gap(0);
-    ck_assert(report_has("\"copying\":false") && report_has("\"oldest_ms\":0,"));
+    ck_assert(report_has(publisher, "\"copying\":false"));
+    ck_assert(report_has(publisher, "\"oldest_ms\":0,"));
     end();
 }
 END_TEST

@@ -192,7 +192,7 @@ START_TEST(burst_from_a_handler_arrives_whole)
 }
 END_TEST
 
-START_TEST(diversion_outlasts_an_outage)
+static void divert_and_kill_redis(void)
 {
     open_stalled(0);
     publish(EACH, EVBUS_NO_WAIT);
@@ -200,6 +200,11 @@ START_TEST(diversion_outlasts_an_outage)
     server_command(server, "SAVE");
     server_kill(server);
     expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
+}
+
+START_TEST(diversion_outlasts_an_outage)
+{
+    divert_and_kill_redis();
     atomic_store(&is_held, 0);
     expect_count(&handled, SIZE, SOON);
     publish(EACH, EVBUS_NO_WAIT);
@@ -256,12 +261,7 @@ static bool close_times_out_with(const char *text)
 
 START_TEST(closing_says_whether_diverted_events_wait_for_the_handler_or_redis)
 {
-    open_stalled(0);
-    publish(EACH, EVBUS_NO_WAIT);
-    must(evbus_flush(bus, SOON) == 0);
-    server_command(server, "SAVE");
-    server_kill(server);
-    expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
+    divert_and_kill_redis();
     EXPECT_SOON(close_times_out_with("waiting for a handler or queue consumer"));
 
     atomic_store(&is_held, 0);

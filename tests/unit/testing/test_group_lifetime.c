@@ -1,6 +1,7 @@
 /* test_group_lifetime.c - how long groups keep jobs and dead letters, and how far back a new group
  * starts, on memory:// and in simulated time. */
 #include "base/list.h"
+#include "fixtures/group_report.h"
 #include "harness/bus.h"
 #include "harness/log.h"
 #include "harness/must.h"
@@ -51,15 +52,6 @@ static void publish(int count, int padding)
     must(evbus_flush(publisher, suite_patience(SOON)) == 0);
 }
 
-static bool report_has(const char *text)
-{
-    char *report = evbus_groups_json(publisher, NULL, suite_patience(SOON));
-    must(report);
-    bool found = strstr(report, text) != NULL;
-    free(report);
-    return found;
-}
-
 /* Returns how many jobs it has run. `ttl` may be NULL. */
 static int run_worker(const char *pattern, const char *ttl)
 {
@@ -83,7 +75,7 @@ START_TEST(group_lasts_seven_days)
 
     publish(10, 0);
     advance(7 * DAY + HOUR);
-    ck_assert(!report_has("\"g\""));
+    ck_assert(!report_has(publisher, "\"g\""));
     ck_assert_int_eq(gaps, 1);
 }
 END_TEST
@@ -104,11 +96,11 @@ START_TEST(large_backlog_ends_only_a_default_lifetime_early)
     run_worker(backlogs[_i].pattern, backlogs[_i].later_ttl);
     publish(backlogs[_i].jobs, 10000);
     advance((backlogs[_i].hours - 1) * HOUR);
-    ck_assert(report_has("\"g\""));
+    ck_assert(report_has(publisher, "\"g\""));
 
     advance(2 * HOUR);
     advance(15 * MINUTE);
-    ck_assert(!report_has("\"g\""));
+    ck_assert(!report_has(publisher, "\"g\""));
     ck_assert_int_eq(gaps, 1);
 }
 END_TEST
@@ -135,7 +127,7 @@ START_TEST(expired_group_reruns_nothing)
     ck_assert_int_eq(run_worker(patterns[_i], "1m"), 3);
     advance(5 * MINUTE);
     advance(MINUTE);
-    ck_assert(!report_has("\"g\""));
+    ck_assert(!report_has(publisher, "\"g\""));
 
     publish(5, 0);
     advance(30 * MINUTE);
@@ -156,7 +148,7 @@ static void leave_copy_unfinished(const char *pattern)
     evbus_unsubscribe(must_confirm(evbus_queue_subscribe(queue, pattern, "group=g", 0)));
     evbus_queue_free(queue);
     must_close(worker);
-    ck_assert(report_has("\"copying\":true"));
+    ck_assert(report_has(publisher, "\"copying\":true"));
 }
 
 START_TEST(unfinished_copy_waits_while_no_bus_is_connected)
@@ -211,14 +203,14 @@ START_TEST(dead_letters_expire_only_with_a_set_limit_and_are_counted)
     must_close(bury_one(NULL));
     evbus *worker = bury_one("1h");
     advance(2 * HOUR);
-    ck_assert(report_has("\"dead\":1,\"retrying\":0,\"dead_dropped\":1,"));
+    ck_assert(report_has(publisher, "\"dead\":1,\"retrying\":0,\"dead_dropped\":1,"));
     ck_assert_int_eq(log_count("dead letters have expired", "group.dead.ttl"), 1);
     must_close(worker);
 
     worker = bury_one(NULL);
     for (int i = 0; i < 3; i++)
         advance(20 * DAY);
-    ck_assert(report_has("\"dead\":2,\"retrying\":0,\"dead_dropped\":0,"));
+    ck_assert(report_has(publisher, "\"dead\":2,\"retrying\":0,\"dead_dropped\":0,"));
     must_close(worker);
 }
 END_TEST
