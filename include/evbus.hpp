@@ -49,7 +49,7 @@ struct evbus {
     using time_point =
         std::chrono::time_point<std::chrono::system_clock, std::chrono::microseconds>;
     using settings = std::map<std::string, std::string>;         /* see evbus_config(5) */
-    static constexpr milliseconds forever = milliseconds::max(); /* a negative timeout has passed */
+    static constexpr milliseconds forever = milliseconds::max(); /* a negative timeout is expired */
 
     struct report {             /* see evbus_publish_report(3) */
         int outcome;            /* EVBUS_ACKED, or EVBUS_LOCAL_DONE */
@@ -517,7 +517,7 @@ public:
         checked(evbus_wait_connected(raw(), in_ms(timeout)));
     }
     void flush(milliseconds timeout) const { checked(evbus_flush(raw(), in_ms(timeout))); }
-    /* Sends and handles what waits. Without it, the destructor only sends the outbox. */
+    /* Drains the outbox and the backlogs. Without it, the destructor only sends the outbox. */
     void close(milliseconds timeout) const { checked(evbus_close(raw(), in_ms(timeout))); }
 
     bool ready() const { return evbus_ready(raw()) > 0; }
@@ -691,7 +691,7 @@ public:
         bool operator!=(const iterator &other) const noexcept { return !(*this == other); }
 
     private:
-        /* An event that the program keeps after the loop is no cause of its later events. */
+        /* Events published after the loop inherit no ids from an event that the program keeps. */
         static void end_loop(evbus_queue *raw) noexcept { evbus_queue_set_cause(raw, nullptr); }
 
         const queue *queue_ = nullptr;
@@ -709,7 +709,7 @@ public:
     {
         return subscription(checked(evbus_queue_subscribe(raw(), pattern, options, 0)));
     }
-    /* Nothing if there was no event in time. */
+    /* Returns std::nullopt if the timeout expires. */
     std::optional<event> next(milliseconds timeout = forever) const
     {
         evbus_event *next = nullptr;

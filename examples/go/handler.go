@@ -207,7 +207,7 @@ func (c *consumer) call(event *Event) {
 	}
 	var traced func(error)
 	defer func() {
-		if err == errGoexit && c.hasCheckpoint && c.options.has("claim") { // a panic goes on
+		if err == errGoexit && c.hasCheckpoint && c.options.has("claim") { // a panic is not recovered
 			if isPanicking() { // an event that is returned after the note would not count
 				_ = same.Return()
 				c.bus.noteCrash()

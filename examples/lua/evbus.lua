@@ -983,7 +983,7 @@ function Bus:cancel(event_type, id)
     return result == 1
 end
 
---- Waits until Redis has all that was published, or tells what was dropped. It fails with ETIMEDOUT after 60 seconds,
+--- Waits until Redis has all published events, or reports dropped ones. It fails with ETIMEDOUT after 60 seconds,
 -- unless outbox.age or outbox.file is set; the events then stay in the outbox.
 function Bus:flush(extra)
     if type(extra) == "number" then
@@ -1006,12 +1006,12 @@ local function hold(self, call, key, ttl)
     return result == 1
 end
 
---- Takes a key for so many seconds. False: it is held, even if by this bus.
+--- Claims a key for `ttl` seconds. Returns false if it is held, even by this bus.
 function Bus:claim(key, ttl)
     return hold(self, lib.evbus_queue_claim, key, ttl)
 end
 
---- Makes a claim last for so many seconds from now. False: this bus does not hold the key.
+--- Makes a claim last for `ttl` seconds from now. Returns false if this bus does not hold the key.
 function Bus:renew(key, ttl)
     return hold(self, lib.evbus_queue_renew, key, ttl)
 end

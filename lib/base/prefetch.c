@@ -8,8 +8,6 @@ enum {
     HOLD_US = EVB_PREFETCH_HOLD_MS * 1000,
     /* A lost connection may mean that the window exceeded client-output-buffer-limit, so the window
      * stays below a quarter of its size for this long. */
-    /* A lost connection may mean that the window exceeded client-output-buffer-limit, so the window
-     * stays below a quarter of its size for this long. */
     CEILING_US = 60000000
 };
 

@@ -1,6 +1,6 @@
 /*
  * backpressure.h - publish.wait: a publisher waits until its event finds room in the outbox and in
- * the local backlogs. Without that setting, pace.h uses the same means. Any thread.
+ * the local backlogs. Without that setting, pace.h uses the same functions. Any thread.
  *
  * Nothing is reserved. An event that has found room is admitted whatever happens meanwhile, so each
  * publishing thread can exceed a limit by one event.

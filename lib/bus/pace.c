@@ -26,8 +26,8 @@ struct look { /* one pass over the receivers of an event */
 };
 
 /* For a full receiver that holds `level` events and has freed `total` so far. A measurement ends
- * with enough events or after DRAIN_MS, or later if no call looks meanwhile. Threads that race only
- * restart it. */
+ * with enough events or after DRAIN_MS, or later if no call checks it meanwhile. A race between
+ * threads only restarts it. */
 static bool drains(struct evb_pace *pace, int64_t level, int64_t total)
 {
     int64_t now_ms = evb_clock_mono_ms(), since_ms = atomic_load(&pace->since_ms);

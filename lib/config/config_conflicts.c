@@ -16,7 +16,7 @@
 
 enum { WARNING_TEXT = 800 };
 
-/* The origin "set", which dumps show, would say nothing in a message. */
+/* The origin "set", which dumps show, would be unclear in a message. */
 static const char *shown(const char *origin)
 {
     return strcmp(origin, "set") == 0 ? "the program" : origin;

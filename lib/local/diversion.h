@@ -2,7 +2,7 @@
  * diversion.h - local events that a full backlog does not take when they are published.
  *
  * A stored event is diverted: the subscription gets it from Redis, like an event of another
- * process, and so can read it from the history. While some are on their way, later stored events
+ * process, and so can read it from the history. While some are in flight, later stored events
  * are diverted too, which keeps their order. Redis returns all of the bus's events, so the
  * subscription has a list of the sequence numbers that it is owed. Any other event is missed.
  */

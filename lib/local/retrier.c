@@ -45,7 +45,7 @@ struct attempts {
     unsigned interruptions; /* the retrier's `interruptions` when the call began */
     bool is_final;          /* the bus is closing, and no successor could get the event */
     bool is_excused;        /* the last failure was for lack of room */
-    bool is_positive;       /* the handler has returned a positive value, which earns no retry */
+    bool is_positive;       /* the handler has returned a positive value, which causes no retry */
 
     /* under the lock of `retrier` */
     struct evb_node failing;

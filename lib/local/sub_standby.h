@@ -6,7 +6,7 @@
 #define EVB_STANDBY_H
 #include <stdint.h>
 
-enum { EVB_SHARED = 1 << 15 };    /* how an event comes: it is local, and also sent to Redis */
+enum { EVB_SHARED = 1 << 15 };    /* a delivery flag: the event is local, and also sent to Redis */
 enum { EVB_STANDBY = INT32_MIN }; /* in a scope; as the sign bit, it costs no extra test */
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * claim_key.c - evbus_claim(), evbus_renew(), evbus_release(). Doors: any thread; jobs: loop.
+ * claim_key.c - evbus_claim(), evbus_renew(), evbus_release(). Any thread; their jobs: loop.
  *
  * The owner in Redis is the bus, and the table of held keys says whether a call has won the key.
  * Redis can name the bus although none has: after a lost reply, a timeout or a pending release.
@@ -53,7 +53,7 @@ static int64_t look_up(struct evb_claims *claims, const char *key)
     return until_ms;
 }
 
-/* Returns what held_until() said before. A reservation stays, and counts as 0. */
+/* Returns the previous result of held_until(). A reservation stays, and counts as 0. */
 static int64_t forget(struct evb_claims *claims, const char *key)
 {
     pthread_mutex_lock(&claims->lock);
@@ -130,7 +130,7 @@ static void fini(struct evb_op *op)
 
 static int release(struct evbus *bus, const char *key, bool late);
 
-/* Won too late for whoever asked: it is free again. */
+/* Releases a key that was won after the caller had stopped waiting. */
 static void give_back(struct evb_op *op, int result, void *value)
 {
     const struct call *call = evb_container(op, struct call, op);

@@ -78,7 +78,7 @@ void evb_hold_unref(struct evb_hold *hold); /* any thread */
 bool evb_hold_take_back(struct evb_hold *hold, bool begun);
 /* True: it was returned, and the caller handles that instead of `answered`. Loop only. */
 bool evb_hold_take_returned(struct evb_hold *hold);
-/* It had begun, and goes back because its subscription or bus has ended. */
+/* The job had started, and is returned because its subscription or bus has ended. */
 bool evb_hold_is_interrupted(const struct evb_hold *hold);
 void evb_hold_withdraw(evbus_sub *sub); /* removes such jobs from a member's backlog or queue */
 /* Like taking it back, for one that has begun and is to count as failed. */

@@ -65,7 +65,7 @@ struct evb_durable {
     _Atomic uint64_t term;        /* any thread; never 0 */
     atomic_bool torn; /* any thread: an event of this term was refused, so the term must end */
     atomic_bool call_failed; /* any thread: the last reply was an error */
-    atomic_bool is_misnamed; /* any thread: it named a subscription that is no copy of this one */
+    atomic_bool is_misnamed; /* any thread: a different subscription uses the same name */
 };
 
 static struct evb_durable *durable_of(const evbus_sub *sub) /* NULL: no durable= */

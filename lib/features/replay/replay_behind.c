@@ -14,7 +14,7 @@ static bool is_outrun(const struct evb_replay *replay)
     return replay->reader.running && evb_laps_is_outrun(&replay->reader.laps, evb_clock_mono_ms());
 }
 
-/* It needs no events until it gets the lease, and then begins in the history. */
+/* A standby needs no events until it gets the lease, and then starts in the history. */
 static bool is_standby(evbus_sub *sub, const struct evb_partition *part)
 {
     const struct evb_replay *replay = evb_replay_in(sub, part);

@@ -19,7 +19,7 @@ int evb_behind_name(evbus_sub *sub, const struct evb_sub_options *options);
 int evb_behind_fault(evbus_sub *sub, char why[EVB_REASON_TEXT]);
 /* The replay has reached the end of the history, even if it must read again. */
 void evb_behind_end_losing(struct evb_replay *replay);
-/* The replay has stopped reading, so its laps and its warning begin anew. */
+/* The replay has stopped reading, so its laps and its warning are reset. */
 void evb_behind_reset(struct evb_replay *replay);
 
 #endif

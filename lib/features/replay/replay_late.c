@@ -126,8 +126,8 @@ void evb_late_on_event(struct evb_replay *replay)
         evb_timer_set_timeout(timer, HOLD_MS);
 }
 
-/* The server's time of the creation is known only within a round trip. Where in doubt, an event is
- * too early, unless it has arrived live. */
+/* The server's time of the creation is known only within a round trip. An event within that time
+ * counts as earlier than the subscription, unless it has arrived live. */
 static struct evb_position start_position(const struct evb_replay *replay)
 {
     const struct evb_reader *reader = &replay->reader;

@@ -9,7 +9,7 @@
 #define EVB_REPLAY_LATE_H
 #include "features/replay/replay_state.h"
 
-/* Redis has answered for the replay's channel in some partition. */
+/* Redis has confirmed or refused the replay's channel in some partition. */
 void evb_late_on_decided(struct evb_replay *replay);
 /* A live event is about to be offered, before the confirmation or while `keeps_live` is set. */
 void evb_late_on_event(struct evb_replay *replay);

@@ -210,7 +210,7 @@ impl Bus {
         check(unsafe { sys::evbus_flush(self.raw(), ms(timeout)) }).map(drop)
     }
 
-    /// Sends and handles what waits, then ends the bus and its subscriptions. Also fails for
+    /// Drains the outbox and the backlogs, then ends the bus and its subscriptions. Also fails for
     /// dropped events that [`flush`](Bus::flush) has not reported.
     pub fn close(&self, timeout: Duration) -> Result<()> {
         self.0.note_crash_if_dying();

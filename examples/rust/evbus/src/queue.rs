@@ -142,7 +142,7 @@ impl Iterator for Events<'_> {
     }
 }
 
-/// An event that the program keeps after the loop is no cause of its later events.
+/// Events published after the loop inherit no ids from an event that the program keeps.
 impl Drop for Events<'_> {
     fn drop(&mut self) {
         unsafe { sys::evbus_queue_set_cause(self.queue.raw(), ptr::null_mut()) };

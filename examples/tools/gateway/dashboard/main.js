@@ -76,7 +76,7 @@ async function askGateway() {
 }
 
 function showAnswers([state, stats]) {
-    sampled = state.limited || state.sampled < sampled ? 0 : state.sampled; // another gateway counts anew
+    sampled = state.limited || state.sampled < sampled ? 0 : state.sampled; // another gateway has its own count
     permissions.isReadOnly = Boolean(state.read_only);
     show(state, stats);
 }

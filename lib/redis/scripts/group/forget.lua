@@ -45,7 +45,7 @@ local function remove(key)
   return (existed or count > 0) and count or -1
 end
 
--- Without MEMORY, the oldest job stands for all.
+-- Without MEMORY, the result is an estimate from the oldest job's size.
 local function backlog_bytes(key)
   local line = tag and before .. 'line' .. tag .. string.sub(key, #registry + 1)
   local function usage(of) return tonumber((redis.pcall('MEMORY', 'USAGE', of, 'SAMPLES', 100))) end

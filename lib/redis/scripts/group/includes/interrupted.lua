@@ -1,5 +1,5 @@
--- A job is interrupted if its subscription or bus ends while it runs. Nobody can tell whether the job was the cause, so
--- one that is interrupted repeatedly waits, and other jobs run meanwhile.
+-- A job is interrupted if its subscription or bus ends while it runs. The job may be the cause, so one that is
+-- interrupted repeatedly is delayed, and other jobs run meanwhile.
 --
 -- count_interruption(stream, counts, id, first_delay): returns the job's count, its delay (ms) or nil, and whether
 -- this uses an attempt. `counts` is a hash by the digest of the event, because a requeued job gets a new entry id.

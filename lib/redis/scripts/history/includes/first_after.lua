@@ -1,5 +1,5 @@
 -- first_after(position): the number before the first stored event after this position, and that event's time; or nil.
--- A position's own number says less: it is 0 for a time, and may belong to an earlier history.
+-- A position's own number is unreliable: it is 0 for a time, and may belong to an earlier history.
 --
 --@reads number_of, stream, time_of
 
