@@ -86,6 +86,33 @@ func TestDecodeRoundsNoInteger(t *testing.T) {
 	}
 }
 
+func TestDecodeKeepsLargeIntegersInFields(t *testing.T) {
+	type embedded struct{ Ref any }
+	type order struct {
+		embedded
+		ID           int64
+		Small, Unset any
+		Extra        map[string]any
+		Parts        map[string]order
+		Next         []*order
+	}
+	event := evbus.Event{Data: []byte(strings.ReplaceAll(
+		`{"ref":N,"id":N,"small":7,"extra":{"a":[N],"b":null},"parts":{"a":{"ref":N}},"next":[null,{"ref":N}]}`,
+		"N", "9007199254740993"))}
+	data := order{Unset: "kept"}
+	must(t, event.Decode(&data))
+
+	exact := json.Number("9007199254740993")
+	part := order{embedded: embedded{exact}}
+	want := order{
+		embedded: embedded{exact}, ID: 1<<53 + 1, Small: 7.0, Unset: "kept",
+		Extra: map[string]any{"a": []any{exact}, "b": nil}, Parts: map[string]order{"a": part}, Next: []*order{nil, &part},
+	}
+	if !reflect.DeepEqual(data, want) {
+		t.Errorf("the data is %#v", data)
+	}
+}
+
 func TestCloseWithinAPassedDeadlineDoesNotWait(t *testing.T) {
 	bus := open(t, map[string]string{"bus.mode": "local-only", "log.level": "none"})
 	started := make(chan struct{})

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // This file encodes and decodes JSON without changing a value on the way.
@@ -98,26 +99,91 @@ func hasLongNumber(encoded []byte) bool {
 	return false
 }
 
-// unmarshal is json.Unmarshal, but in a value without declared types, an integer that would be rounded is a json.Number.
+// unmarshal is json.Unmarshal, but in an any, an integer that would be rounded is a json.Number.
 func unmarshal(encoded []byte, target any) error {
 	err := json.Unmarshal(encoded, target)
-	switch target.(type) {
-	case *any, *map[string]any, *[]any:
-		if err != nil || !hasLongNumber(encoded) {
-			return err
-		}
-	default:
+	if err != nil || !holdsAny(reflect.TypeOf(target)) || !hasLongNumber(encoded) {
 		return err
 	}
 
-	var exact any
+	exact := reflect.New(reflect.TypeOf(target).Elem())
 	decoder := json.NewDecoder(bytes.NewReader(encoded))
 	decoder.UseNumber()
-	if err = decoder.Decode(&exact); err == nil {
-		decoded := reflect.ValueOf(target).Elem()
-		decoded.Set(reflect.ValueOf(restoreIntegers(decoded.Interface(), exact)))
+	if decoder.Decode(exact.Interface()) == nil { // it fails if decoding depends on what the program had set in target
+		restoreMembers(reflect.ValueOf(target), exact)
 	}
-	return err
+	return nil
+}
+
+var (
+	selfDecoding = reflect.TypeOf((*json.Unmarshaler)(nil)).Elem()
+	holdersOfAny sync.Map // the results of holdsAny, by type
+)
+
+// holdsAny reports whether json.Unmarshal can fill an any in a value of this type.
+func holdsAny(kind reflect.Type) bool {
+	holds, isKnown := holdersOfAny.Load(kind)
+	if !isKnown {
+		holds = findAny(kind, map[reflect.Type]bool{})
+		holdersOfAny.Store(kind, holds)
+	}
+	return holds.(bool)
+}
+
+func findAny(kind reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[kind] || reflect.PointerTo(kind).Implements(selfDecoding) {
+		return false
+	}
+	seen[kind] = true
+
+	switch kind.Kind() {
+	case reflect.Interface:
+		return kind.NumMethod() == 0
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return findAny(kind.Elem(), seen)
+	case reflect.Struct:
+		for i := 0; i < kind.NumField(); i++ {
+			if field := kind.Field(i); isEncoded(field) && findAny(field.Type, seen) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// restoreMembers applies restoreIntegers to each any in value. exact has the same type.
+func restoreMembers(value, exact reflect.Value) {
+	if !value.IsValid() || !exact.IsValid() || !holdsAny(value.Type()) {
+		return
+	}
+
+	switch value.Kind() {
+	case reflect.Interface:
+		if !value.IsNil() {
+			value.Set(reflect.ValueOf(restoreIntegers(value.Interface(), exact.Interface())))
+		}
+	case reflect.Pointer:
+		restoreMembers(value.Elem(), exact.Elem())
+	case reflect.Slice, reflect.Array:
+		for i := 0; i < value.Len() && i < exact.Len(); i++ {
+			restoreMembers(value.Index(i), exact.Index(i))
+		}
+	case reflect.Map:
+		for entry := exact.MapRange(); entry.Next(); {
+			if decoded := value.MapIndex(entry.Key()); decoded.IsValid() {
+				member := reflect.New(decoded.Type()).Elem() // a map's own cannot be set
+				member.Set(decoded)
+				restoreMembers(member, entry.Value())
+				value.SetMapIndex(entry.Key(), member)
+			}
+		}
+	case reflect.Struct:
+		for i := 0; i < value.NumField(); i++ {
+			if isEncoded(value.Type().Field(i)) {
+				restoreMembers(value.Field(i), exact.Field(i))
+			}
+		}
+	}
 }
 
 // restoreIntegers replaces each rounded integer in value with its counterpart in exact.
