@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import copy
-import ctypes
 import struct
 import threading
 import weakref
-from ctypes import byref, c_void_p
+from ctypes import byref, c_char, c_void_p
 from datetime import date, datetime, timedelta, timezone
 from typing import Any, Callable, Dict, Generic, List, Mapping, Optional, Tuple, TypeVar, Union
 
@@ -33,9 +32,9 @@ def records(events: object, count: int) -> List[Record]:
     room, size = 0, 1024 * count
     while size > room:
         room = size
-        buffer = ctypes.create_string_buffer(room)
+        buffer = (c_char * room)()
         size = api.evbus_events_pack(events, count, buffer, room)
-    packed = bytes(memoryview(buffer)[:size])
+    packed: bytes = buffer[:size]  # type: ignore[assignment]
     found, end, unpack = [], 0, HEADER.unpack_from
     for _ in range(count):
         type_length, fields_length, data_length, flags = unpack(packed, end)
