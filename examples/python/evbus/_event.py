@@ -12,7 +12,7 @@ from typing import Any, Callable, Dict, Generic, List, Mapping, Optional, Tuple,
 
 from ._arguments import Name, Seconds, as_milliseconds, as_optional_text, as_reason, as_redelivery_ms, as_text
 from ._arguments import as_ttl_ms, as_utc, misuse, refusal
-from ._changes import check_unchanged, watch_attrs
+from ._changes import check_unchanged, watch_attrs, watch_data
 from ._json import as_json_text, from_json, simplified, to_json
 from ._lib import BusHandle, Code, EventHandle, api, error, lib
 
@@ -115,6 +115,7 @@ class Event:
     _cause: Optional[weakref.ref[Event]] = None
     _requeued = False
     _lent_attrs: Optional[Tuple[Dict[str, Any], Dict[str, Any]]] = None  # see watch_attrs()
+    _snapshot: Optional[bytes] = None  # see watch_data()
 
     def __init__(
         self,
@@ -253,7 +254,7 @@ class Event:
         return event
 
     def __getstate__(self) -> Dict[str, Any]:
-        local = ("handle", "_bus", "_address", "_loan", "_cause", "_lent_attrs")
+        local = ("handle", "_bus", "_address", "_loan", "_cause", "_lent_attrs", "_snapshot")
         state = {name: value for name, value in vars(self).items() if name not in local}
         return {**state, "_value": self._record()}
 
@@ -379,7 +380,7 @@ class Event:
         _, _, data, flags = self._value or self._record()
         if not flags & HAS_DATA:
             return None
-        return from_json(data.decode("utf-8", "surrogatepass")) if flags & IS_JSON else data
+        return watch_data(self, from_json(data.decode("utf-8", "surrogatepass"))) if flags & IS_JSON else data
 
     @property
     def attrs(self) -> Dict[str, str]:

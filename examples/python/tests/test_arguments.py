@@ -1,6 +1,7 @@
 """Each argument works as a Python programmer expects, or an error names it."""
 
 import dataclasses
+import json
 import math
 import unittest
 from collections import UserString
@@ -11,6 +12,7 @@ from enum import Enum
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Callable
+from unittest import mock
 from uuid import UUID
 
 import evbus
@@ -290,6 +292,40 @@ class Arguments(WithRedis):
             event = Event("a", number)
             event.data = number + 1
             self.assertRaisesRegex(TypeError, "^Event.data", self.here.publish, event)
+
+    def test_a_relay_finds_each_change(self) -> None:
+        def read() -> evbus.Event:
+            event = evbus.Event.from_json('{"type":"a","data":{"paid": 1, "items": [{"sku": "tea"}]}}')
+            self.assertEqual(event.data["paid"], 1)
+            return event
+
+        self.here.publish(read())
+        changes: list[Call] = [
+            lambda data: data["items"][0].update(sku="coffee"),
+            lambda data: data["items"].clear(),
+            lambda data: data.update(paid=True),
+            lambda data: data.update(paid=lambda: 1),
+            lambda data: data.update(due=data.pop("paid")),
+        ]
+        for change in changes:
+            event = read()
+            change(event.data)
+            self.assertRaisesRegex(TypeError, "^Event.data", self.here.publish, event)
+
+        event = read()
+        event.data = {"items": ({"sku": "tea"},), "paid": 1}  # the same JSON object
+        self.here.publish(event)
+
+    def test_a_relay_parses_unchanged_data_once(self) -> None:
+        first = Event("a", json="[1e999]")  # Python cannot encode this number
+        self.assertEqual(first.data, [math.inf])
+        self.here.publish(first)
+
+        event = Event("a", {"items": [{"sku": "tea"}]})
+        items = event.data["items"]
+        with mock.patch.object(json.JSONDecoder, "raw_decode", side_effect=AssertionError):
+            self.here.publish(event)
+        self.assertEqual(items, [{"sku": "tea"}])
 
     def test_strings_stay_strings(self) -> None:
         for text in ("", "7", "true", "[info] started", '{"a" is no key}', "[1] and [2]", "[" * 100_000):
