@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum
 from json import JSONDecoder, JSONEncoder
-from typing import Any
+from typing import Any, List, Tuple
 from uuid import UUID
 
 from ._arguments import refusal
 
 NATIVE = (str, int, float, dict, list, tuple, type(None))
 ACCEPTED = "JSON's types, dataclasses, pydantic 2 models, dates, times, UUIDs, Decimals and Enums"
+SAME_KEYS = 'two keys of a dictionary are the same in JSON, such as 1 and "1"; remove or rename one'
+# A key that may stand for a number, a boolean or None. Of two equal keys, one follows a comma.
+CONVERTED_KEY = re.compile(r',"(?:[-0-9][-+.0-9e]*|true|false|null)":')
 
 
 def simplified(value: Any) -> Any:
@@ -42,17 +46,32 @@ def _substitute(value: object) -> object:
     return simple
 
 
+def _check_keys(members: List[Tuple[Any, Any]]) -> None:
+    if len(dict(members)) < len(members):
+        raise ValueError(SAME_KEYS)
+
+
 def _with_simple_keys(value: object) -> object:
     value = simplified(value)
     if isinstance(value, dict):
-        return {simplified(key): _with_simple_keys(member) for key, member in value.items()}
+        members = [(simplified(key), _with_simple_keys(member)) for key, member in value.items()]
+        _check_keys(members)
+        return dict(members)
     if isinstance(value, (list, tuple)):
         return [_with_simple_keys(member) for member in value]
     return value
 
 
-_encode = JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_substitute).encode
+_dump = JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_substitute).encode
+_check_all_keys = JSONDecoder(object_pairs_hook=_check_keys).decode
 from_json = JSONDecoder().decode
+
+
+def _encode(value: object) -> str:
+    text = _dump(value)
+    if CONVERTED_KEY.search(text):
+        _check_all_keys(text)
+    return text
 
 
 def to_json(parameter: str, value: object) -> str:
@@ -68,6 +87,10 @@ def to_json(parameter: str, value: object) -> str:
             return _encode(_with_simple_keys(value))
         except TypeError as problem:
             message = f"{problem}; use {ACCEPTED}"
+        except ValueError as problem:
+            if type(problem) is not ValueError:  # a model's own
+                raise
+            failure, message = ValueError, str(problem)
         except RecursionError:
             pass  # it also contains itself
     raise failure(f"{parameter}: {message}")

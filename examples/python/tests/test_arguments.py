@@ -327,6 +327,16 @@ class Arguments(WithRedis):
             self.here.publish(event)
         self.assertEqual(items, [{"sku": "tea"}])
 
+    def test_keys_that_would_replace_each_other_are_refused(self) -> None:
+        keys = {1: "1", -1.5e300: "-1.5e+300", False: "false", None: "null", ID: str(ID), Plain.TWO: "2"}
+        for key, text in keys.items():
+            for members in ({key: "a", text: "b"}, {text: "a", "other": 0, key: "b"}):
+                self.assertRaisesRegex(ValueError, "^data: two keys", Event, "a", [{"nested": members}])
+                self.assertRaisesRegex(ValueError, "^attrs: two keys", Event, "a", attrs={"nested": members})
+
+        distinct = [{0: 0, 1: {"0": 0, "1": 1}}, {0: ',"1":', 1: 1}]
+        self.assertEqual(Event("a", distinct).data, json.loads(json.dumps(distinct)))
+
     def test_strings_stay_strings(self) -> None:
         for text in ("", "7", "true", "[info] started", '{"a" is no key}', "[1] and [2]", "[" * 100_000):
             self.assertEqual(Event("a", text).data, text)
