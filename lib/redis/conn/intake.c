@@ -1,4 +1,4 @@
-/* intake.c - parses complete messages in place, and other replies with hiredis. Loop only. */
+/* intake.c - parses the frequent replies itself, and all others with hiredis. Loop only. */
 #include "redis/conn/intake.h"
 #include "base/alloc.h"
 #include "base/platform.h"
@@ -15,7 +15,7 @@ struct message {
     char *end[WORDS];
 };
 
-enum found { FOUND_WHOLE, FOUND_PART, FOUND_OTHER };
+enum found { FOUND_WHOLE, FOUND_ITEM, FOUND_PART, FOUND_OTHER }; /* ITEM: of a longer reply */
 
 /* As hiredis reads numbers: at least one digit, and no leading zero. */
 static bool is_number(const char *first, const char *end)
@@ -24,7 +24,8 @@ static bool is_number(const char *first, const char *end)
 }
 
 /* Parses "$<length>\r\n<bytes>\r\n" at *p, and advances *p past it. */
-static enum found read_word(char **p, const char *end, size_t longest, struct evb_reply *word)
+static inline enum found read_word(char **p, const char *end, size_t longest,
+                                   struct evb_reply *word)
 {
     char *at = *p;
     size_t length = 0;
@@ -102,12 +103,76 @@ static enum found read_number(char **p, const char *end, struct evb_reply *reply
     return FOUND_WHOLE;
 }
 
-/* Parses the reply at *p in place, unless hiredis is in the middle of a reply. */
-static enum found read_here(char **p, const char *end, const struct evb_gate *gate,
-                            struct message *message)
+/* ---- entries of a stream ---- */
+
+enum { ENTRY_WORDS = 5 }; /* the id, and two fields with their values */
+enum { ENTRY_LEVEL = 4 }; /* of the gate, while hiredis reads those fields */
+
+struct entry {
+    struct evb_reply reply, fields, word[ENTRY_WORDS];
+    struct evb_reply *item[2], *field[ENTRY_WORDS - 1];
+    char bytes[]; /* a copy of the input */
+};
+
+static enum found read_header(char **p, const char *end, const char header[4])
+{
+    if (end - *p < 4)
+        return *p == end || **p == '*' ? FOUND_PART : FOUND_OTHER;
+    *p += 4;
+    return memcmp(*p - 4, header, 4) == 0 ? FOUND_WHOLE : FOUND_OTHER;
+}
+
+static void fill_entry(struct entry *entry, const struct evb_reply word[ENTRY_WORDS],
+                       const char *input, size_t length)
+{
+    memcpy(entry->bytes, input, length);
+    for (size_t i = 0; i < ENTRY_WORDS; i++) {
+        char *text = entry->bytes + (word[i].text - input);
+        text[word[i].length] = '\0';
+        entry->word[i] =
+            (struct evb_reply){.kind = EVB_REPLY_STRING, .text = text, .length = word[i].length};
+    }
+    for (size_t i = 1; i < ENTRY_WORDS; i++)
+        entry->field[i - 1] = &entry->word[i];
+    entry->fields = (struct evb_reply){
+        .kind = EVB_REPLY_ARRAY, .text = "", .count = ENTRY_WORDS - 1, .item = entry->field};
+    entry->item[0] = &entry->word[0];
+    entry->item[1] = &entry->fields;
+    entry->reply =
+        (struct evb_reply){.kind = EVB_REPLY_ARRAY, .text = "", .count = 2, .item = entry->item};
+}
+
+/* Adds the entry at *p to the reply to XRANGE that hiredis has begun. */
+static enum found read_entry(char **p, const char *end, struct evb_gate *gate,
+                             struct redisReader *reader)
+{
+    struct evb_reply word[ENTRY_WORDS];
+    size_t frame_bytes = sizeof(struct entry);
+    char *at = *p;
+    for (size_t i = 0; i < ENTRY_WORDS; i++) {
+        enum found found = i > 1 ? FOUND_WHOLE : read_header(&at, end, i ? "*4\r\n" : "*2\r\n");
+        if (found == FOUND_WHOLE)
+            found = read_word(&at, end, gate->longest, &word[i]);
+        if (found != FOUND_WHOLE)
+            return found;
+        frame_bytes += word[i].length;
+    }
+    size_t length = (size_t)(at - *p);
+    struct entry *entry = evb_gate_add_item(gate, reader, sizeof *entry + length, frame_bytes);
+    if (!entry)
+        return FOUND_OTHER;
+    fill_entry(entry, word, *p, length);
+    *p = at;
+    return FOUND_ITEM;
+}
+
+/* Parses what is at *p, unless it is left to hiredis. */
+static enum found read_here(char **p, const char *end, struct evb_gate *gate,
+                            struct redisReader *reader, struct message *message)
 {
     if (gate->level > 0)
-        return FOUND_OTHER;
+        return !gate->pushes && evb_gate_is_between_items(reader) ? read_entry(p, end, gate, reader)
+                                                                  : FOUND_OTHER;
     if (gate->pushes)
         return read_message(p, end, gate, message);
     return **p == ':' ? read_number(p, end, &message->reply) : FOUND_OTHER;
@@ -116,11 +181,11 @@ static enum found read_here(char **p, const char *end, const struct evb_gate *ga
 /* ---- parsing with hiredis ---- */
 
 /* How many bytes to feed to hiredis. Pieces are small, because hiredis moves its unparsed input
- * after each KiB of replies. On a subscribing connection, and where a number may end, a piece stops
- * at the end of a line, so that the next reply can be parsed in place. */
+ * after each KiB of replies. On a subscribing connection, and where a number or an entry may end, a
+ * piece stops at the end of a line, so that what follows can be parsed without hiredis. */
 static size_t piece(const struct evb_gate *gate, const char *p, size_t length)
 {
-    bool lines = gate->pushes || gate->level == 1;
+    bool lines = gate->pushes || gate->level == 1 || gate->level == ENTRY_LEVEL;
     length = length < PIECE ? length : PIECE;
     const char *line = lines ? memchr(p, '\n', length) : NULL;
     return line ? (size_t)(line + 1 - p) : length;
@@ -136,7 +201,13 @@ char *evb_intake_room(struct evb_gate *gate)
     }
     if (!gate->input)
         gate->error = evb_gate_no_memory;
-    return gate->input ? gate->input->bytes + EVB_INTAKE_REST : NULL;
+    return gate->input ? gate->input->bytes + gate->input->rest : NULL;
+}
+
+size_t evb_intake_size(const struct evb_gate *gate)
+{
+    bool is_long_reply = !gate->pushes && gate->level > 1;
+    return is_long_reply ? sizeof gate->input->bytes - gate->input->rest : EVB_INTAKE;
 }
 
 void evb_intake_end(struct evb_gate *gate)
@@ -151,17 +222,19 @@ bool evb_intake(struct evb_gate *gate, struct redisReader *reader, size_t length
                 evb_reply_fn *take, void *user)
 {
     struct evb_intake *input = gate->input;
-    char *room = input->bytes + EVB_INTAKE_REST, *p = room - input->rest, *end = room + length;
+    char *p = input->bytes, *end = p + input->rest + length;
     struct message message;
     input->rest = 0;
     while (p < end && !gate->error) {
-        enum found found = read_here(&p, end, gate, &message);
+        enum found found = read_here(&p, end, gate, reader, &message);
+        if (found == FOUND_ITEM)
+            continue;
         if (found == FOUND_WHOLE) {
             if (!take(&message.reply, user))
                 return false;
         } else if (found == FOUND_PART && end - p <= EVB_INTAKE_REST) {
             input->rest = (size_t)(end - p);
-            memmove(room - input->rest, p, input->rest);
+            memmove(input->bytes, p, input->rest);
             break;
         } else {
             size_t size = piece(gate, p, (size_t)(end - p));
@@ -170,7 +243,7 @@ bool evb_intake(struct evb_gate *gate, struct redisReader *reader, size_t length
             p += size;
             if (input->paused) {
                 input->unread = (size_t)(end - p);
-                memmove(room, p, input->unread);
+                memmove(input->bytes, p, input->unread);
                 break;
             }
         }

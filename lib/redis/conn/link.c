@@ -262,20 +262,21 @@ static bool take_in(struct evb_link *link, size_t length)
     return false;
 }
 
-static ssize_t receive(struct evb_link *link)
+static ssize_t receive(struct evb_link *link, size_t size)
 {
     char *room = evb_intake_room(&link->gate);
     if (evb_link_is_paused(link))
         return 0;
     return !room          ? -1
-           : link->io.ssl ? evb_tls_read(&link->io, room, EVB_INTAKE)
-                          : plain_result(&link->io, recv(link->io.fd, room, EVB_INTAKE, 0));
+           : link->io.ssl ? evb_tls_read(&link->io, room, size)
+                          : plain_result(&link->io, recv(link->io.fd, room, size, 0));
 }
 
 /* True: there may be more. */
 static bool read_once(struct evb_link *link)
 {
-    ssize_t got = receive(link);
+    size_t size = evb_intake_size(&link->gate);
+    ssize_t got = receive(link, size);
     if (got < 0)
         fail_from_io(link);
     if (got <= 0)
@@ -287,7 +288,7 @@ static bool read_once(struct evb_link *link)
     link->last_read_us = now_us;
     evb_count(link->metrics, EVB_COUNT_bytes_in, (int64_t)got);
     return take_in(link, (size_t)got) &&
-           (link->io.ssl || got == EVB_INTAKE); /* TLS has records of any size */
+           (link->io.ssl || (size_t)got == size); /* TLS has records of any size */
 }
 
 /* What TLS holds decrypted, no socket tells; and what it has to write itself waits for room. */
@@ -352,7 +353,7 @@ static void fail_to_write(struct evb_link *link)
     unsigned epoch = link->epoch;
     struct evb_io failed = link->io;
     for (int i = 0; !link->io.ssl && !link->handing_out && i < READS_A_TURN; i++) {
-        ssize_t got = receive(link);
+        ssize_t got = receive(link, EVB_INTAKE);
         if (got <= 0 || !take_in(link, (size_t)got))
             break;
     }

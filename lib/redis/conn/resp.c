@@ -5,6 +5,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "base/way.h"
 #include <evbus.h>
 #include <hiredis/hiredis.h>
 #include <stdlib.h>
@@ -124,31 +125,54 @@ bool evb_reply_is_smessage(const struct evb_reply *reply)
 
 /* ---- the arena ---- */
 
-static void *take(struct evb_gate *gate, size_t size)
+static EVB_NOINLINE bool add_block(struct evb_gate *gate, size_t room)
+{
+    struct evb_arena_block *block = gate->spare;
+    if (block && room == BLOCK)
+        gate->spare = block->older;
+    else if (!(block = evb_alloc(sizeof *block + room)))
+        return false;
+    block->older = gate->block;
+    block->room = room;
+    gate->block = block;
+    gate->used = 0;
+    return true;
+}
+
+static inline void *take(struct evb_gate *gate, size_t size)
 {
     size = (size + 15) & ~(size_t)15;
-    if (!gate->block || gate->block->room - gate->used < size) {
-        size_t room = size > BLOCK ? size : BLOCK;
-        struct evb_arena_block *block = evb_alloc(sizeof *block + room);
-        if (!block)
-            return NULL;
-        block->older = gate->block;
-        block->room = room;
-        gate->block = block;
-        gate->used = 0;
-    }
+    if ((!gate->block || gate->block->room - gate->used < size) &&
+        !add_block(gate, size > BLOCK ? size : BLOCK))
+        return NULL;
     void *memory = gate->block->bytes + gate->used;
     gate->used += size;
     return memory;
 }
 
-/* The first block stays: most replies fit into it. */
+static void free_spare_blocks(struct evb_gate *gate)
+{
+    while (gate->spare) {
+        struct evb_arena_block *block = gate->spare;
+        gate->spare = block->older;
+        evb_free(block);
+    }
+}
+
+/* The first block stays: most replies fit into it. The others stay until the next reply has ended.
+ * Otherwise malloc would return each page of the history to the kernel, and request it again. */
 void evb_gate_reset(struct evb_gate *gate)
 {
+    free_spare_blocks(gate);
     while (gate->block && (gate->block->older || gate->block->room > BLOCK)) {
         struct evb_arena_block *block = gate->block;
         gate->block = block->older;
-        evb_free(block);
+        if (block->room > BLOCK) {
+            evb_free(block);
+            continue;
+        }
+        block->older = gate->spare;
+        gate->spare = block;
     }
     gate->used = 0;
     gate->frame_bytes = 0;
@@ -162,6 +186,7 @@ void evb_gate_init(struct evb_gate *gate, size_t max_bytes)
 void evb_gate_fini(struct evb_gate *gate)
 {
     evb_gate_reset(gate);
+    free_spare_blocks(gate);
     evb_free(gate->block);
     gate->block = NULL;
 }
@@ -180,7 +205,8 @@ static bool is_top(const redisReadTask *task)
     return task->parent == NULL;
 }
 
-static struct evb_reply *make(const redisReadTask *task, enum evb_reply_kind kind, size_t bytes)
+static inline struct evb_reply *make(const redisReadTask *task, enum evb_reply_kind kind,
+                                     size_t bytes)
 {
     struct evb_gate *gate = task->privdata;
     gate->frame_bytes += bytes + sizeof(struct evb_reply);
@@ -301,6 +327,26 @@ static redisReplyObjectFunctions functions = {
 int evb_gate_pending_type(const redisReader *reader)
 {
     return reader->ridx < 0 ? -1 : CURRENT_TASK(reader)->type;
+}
+
+bool evb_gate_is_between_items(const redisReader *reader)
+{
+    if (reader->ridx != 1 || reader->pos != reader->len)
+        return false;
+    const redisReadTask *task = CURRENT_TASK(reader);
+    return task->type < 0 && task->idx + 1 < task->parent->elements;
+}
+
+void *evb_gate_add_item(struct evb_gate *gate, redisReader *reader, size_t size, size_t frame_bytes)
+{
+    redisReadTask *task = CURRENT_TASK(reader);
+    struct evb_reply *array = task->parent->obj;
+    void *item = gate->frame_bytes + frame_bytes <= gate->max_bytes ? take(gate, size) : NULL;
+    if (item) {
+        gate->frame_bytes += frame_bytes;
+        array->item[task->idx++] = item;
+    }
+    return item;
 }
 
 /* The reader has read the $ and stands before the length. The header of the empty string takes the

@@ -35,8 +35,8 @@ struct evb_arena_block;
 
 enum {
     EVB_GATE_DEPTH = 4,
-    EVB_INTAKE = 16 * 1024, /* bytes of a read; more would overrun the bound of a subscription
-                               before its handler has a turn */
+    EVB_INTAKE = 16 * 1024, /* bytes of a read of messages; more would overrun the bound of a
+                               subscription before its handler has a turn */
 };
 
 /* False: the connection may be gone, with gate and reader. */
@@ -58,6 +58,7 @@ struct evb_gate {
     struct evb_intake *input;      /* owned by intake.c: what came last; NULL: nothing yet */
     size_t used;                   /* in the newest block */
     struct evb_arena_block *block; /* owned, newest first */
+    struct evb_arena_block *spare; /* owned: blocks of the previous reply, for the next one */
 };
 
 extern const char evb_gate_no_memory[]; /* gate.error when no frame is to blame */
@@ -75,6 +76,13 @@ bool evb_gate_saw_tls(const struct evb_gate *gate); /* gate.error was caused by 
 void evb_gate_reset(struct evb_gate *gate);         /* after each reply: its objects are gone */
 /* The REDIS_REPLY_* type of the item that the reader has begun, or -1. */
 int evb_gate_pending_type(const struct redisReader *reader);
+/* Whether the next input begins an item of a top-level array, other than the last one. */
+bool evb_gate_is_between_items(const struct redisReader *reader);
+/* If so, this adds an item that the caller has parsed itself. Returns `size` bytes for the caller
+ * to fill, which begin with the item's evb_reply. NULL: the frame would be too large, or memory is
+ * short; the reader then reports that when it gets the item. */
+void *evb_gate_add_item(struct evb_gate *gate, struct redisReader *reader, size_t size,
+                        size_t frame_bytes);
 /* When the reader waits for a string of more than `longest` bytes, it is given an empty one
  * instead. True: it has more to read, once gate.skip bytes of the input have been dropped. A length
  * above what Redis sends is an error of the gate. */

@@ -306,6 +306,7 @@ START_TEST(arena)
             ck_assert_int_eq(reply->item[k]->text[4999], '0' + k);
         ck_assert_int_gt(failing_live(), 1);
         evb_gate_reset(&feed.gate);
+        evb_gate_reset(&feed.gate);
         ck_assert_int_eq(failing_live(), 1);
     }
     feed_fini(&feed);
@@ -319,6 +320,37 @@ START_TEST(arena)
     ck_assert_int_le(failing_live(), 1);
     feed_fini(&feed);
     ck_assert_int_eq(failing_live(), 0);
+}
+END_TEST
+
+static void read_numbers(struct feed *feed, int count)
+{
+    char header[16];
+    void *reply = NULL;
+    redisReaderFeed(feed->reader, header, (size_t)sprintf(header, "*%d\r\n", count));
+    for (int i = 0; i < count; i++)
+        redisReaderFeed(feed->reader, ":1\r\n", 4);
+    ck_assert_int_eq(redisReaderGetReply(feed->reader, &reply), REDIS_OK);
+    ck_assert_ptr_nonnull(reply);
+}
+
+START_TEST(a_long_reply_leaves_its_blocks_to_the_next_one)
+{
+    struct feed feed;
+    failing_install();
+    feed_init(&feed, false);
+    read_numbers(&feed, 400);
+    long long blocks = failing_live();
+    ck_assert_int_gt(blocks, 4);
+    evb_gate_reset(&feed.gate);
+    ck_assert_int_eq(failing_live(), blocks);
+    read_numbers(&feed, 400);
+    ck_assert_int_eq(failing_live(), blocks);
+    evb_gate_reset(&feed.gate);
+    read_numbers(&feed, 1);
+    evb_gate_reset(&feed.gate);
+    ck_assert_int_eq(failing_live(), 1);
+    feed_fini(&feed);
 }
 END_TEST
 
@@ -482,6 +514,7 @@ int main(void)
     tcase_add_loop_test(tests, line_without_an_end, 0, (int)EVB_COUNT(lines));
     tcase_add_test(tests, cut);
     tcase_add_test(tests, arena);
+    tcase_add_test(tests, a_long_reply_leaves_its_blocks_to_the_next_one);
     tcase_add_test(tests, no_memory);
     tcase_add_loop_test(tests, push, 0, (int)EVB_COUNT(pushes));
     tcase_add_loop_test(tests, shape_is_checked, 0, (int)EVB_COUNT(shapes));

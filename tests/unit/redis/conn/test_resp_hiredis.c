@@ -126,6 +126,21 @@ START_TEST(tasks_link_items_to_parents)
 }
 END_TEST
 
+/* evb_gate_add_item(): between items, the task's index alone says which one follows. */
+START_TEST(an_item_can_be_added_past_the_reader)
+{
+    ck_assert_ptr_null(parse("*3\r\n:1\r\n"));
+    ck_assert(evb_gate_is_between_items(reader));
+    struct evb_reply *item = evb_gate_add_item(&gate, reader, sizeof *item, sizeof *item);
+    ck_assert_ptr_nonnull(item);
+    ck_assert(!evb_gate_is_between_items(reader));
+    const struct evb_reply *reply = parse(":3\r\n");
+    ck_assert_ptr_nonnull(reply);
+    ck_assert_ptr_eq(reply->item[1], item);
+    ck_assert_int_eq(reply->item[2]->integer, 3);
+}
+END_TEST
+
 /* refuse(): a NULL object stops the reader for good. */
 START_TEST(null_object_stops_reader)
 {
@@ -198,6 +213,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, string_length_is_parsed_again);
     tcase_add_test(tests, reader_becomes_idle);
     tcase_add_test(tests, tasks_link_items_to_parents);
+    tcase_add_test(tests, an_item_can_be_added_past_the_reader);
     tcase_add_test(tests, null_object_stops_reader);
     tcase_add_loop_test(tests, resp3_is_refused, 0, 4 * (int)EVB_COUNT(resp3));
     tcase_add_test(tests, large_buffer_is_freed);
