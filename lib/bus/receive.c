@@ -561,7 +561,8 @@ int evb_receive_decode_entry(struct evb_partition *part, struct evb_position at,
     int rc = has_prefix(part, channel) ? evb_receive_decode(part, channel, envelope, event) : 0;
     if (*event) {
         (*event)->origin = EVBUS_ORIGIN_REPLAY;
-        evb_event_set_position(*event, at);
+        if (evb_position_compare((*event)->position, at) != 0) /* else the envelope has it */
+            evb_event_set_position(*event, at);
         evb_receipts_add(&part->receipts, at, evb_seen_print(*event));
     }
     return rc == EVBUS_EPARSE ? 0 : rc;

@@ -200,9 +200,8 @@ size_t evb_scan_position(const char *text, size_t length, struct evb_position *p
     static const char key[] = ",\"position\":\"";
     const size_t most = sizeof key + EVB_POSITION_TEXT + 1, before = sizeof key - 1;
     size_t at = length < 2 || text[length - 1] != '}' || text[length - 2] != '"' ? 0 : length - 2;
-    size_t end = at;
-    while (at && length - at < most &&
-           ((text[at - 1] >= '0' && text[at - 1] <= '9') || text[at - 1] == '-'))
+    size_t end = at, least = length > most ? length - most : 0;
+    while (at > least && text[at - 1] != '"')
         at--;
     if (at < before || memcmp(text + at - before, key, before) != 0 ||
         !evb_position_read(text + at, end - at, position))

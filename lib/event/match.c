@@ -199,8 +199,10 @@ bool evb_pattern_matches(const char *pattern, size_t pattern_length, const char 
     }
     if (evb_type_is_system(type, length) && !evb_type_is_system(pattern, pattern_length))
         return false;
-    return glob ? evb_glob_matches(pattern, pattern_length, type, length)
-                : words_match(pattern, pattern_length, type, length);
+    if (glob)
+        return evb_glob_matches(pattern, pattern_length, type, length);
+    return (pattern_length == length && memcmp(pattern, type, length) == 0) ||
+           words_match(pattern, pattern_length, type, length);
 }
 
 /*

@@ -3,13 +3,16 @@
 #include "base/buf.h"
 #include <string.h>
 
+enum { SAFE_DIGITS = 19 }; /* cannot overflow */
+
 /* Behind the digits, or NULL: none, or more than 64 bits take. */
-static const char *read_number(const char *p, const char *end, uint64_t *out)
+static inline const char *read_number(const char *p, const char *end, uint64_t *out)
 {
-    const char *first = p;
-    uint64_t value = 0;
-    for (; p < end && *p >= '0' && *p <= '9'; p++) {
-        unsigned digit = (unsigned)(*p - '0');
+    const char *first = p, *safe_end = end - p > SAFE_DIGITS ? p + SAFE_DIGITS : end;
+    uint64_t value = 0, digit;
+    for (; p < safe_end && (digit = (unsigned char)*p - (uint64_t)'0') < 10; p++)
+        value = value * 10 + digit;
+    for (; p < end && (digit = (unsigned char)*p - (uint64_t)'0') < 10; p++) {
         if (value > (UINT64_MAX - digit) / 10)
             return NULL;
         value = value * 10 + digit;

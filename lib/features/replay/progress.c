@@ -125,8 +125,11 @@ static struct pending *pending_of(struct evb_node *node)
     return evb_container(node, struct pending, node);
 }
 
+/* Most handlers take their events in order, so the oldest one is tried first. */
 static struct pending *find_pending(const struct evb_progress *progress, uint64_t key)
 {
+    if (!evb_list_empty(&progress->placed) && pending_of(progress->placed.next)->key == key)
+        return pending_of(progress->placed.next);
     return evb_map_get(&progress->pending, (const char *)&key, sizeof key);
 }
 
