@@ -136,7 +136,8 @@ static void end_request(struct evb_reader *reader)
         *reader->stream->sole_reader = NULL;
 }
 
-/* The pipeline has changed by so many pages. One of ranges counts as no deeper than any other. */
+/* Updates the queue's count after `pages` were added to the pipeline, or removed if it is negative.
+ * A reader counts for at most EVB_PIPELINE_DEPTH, because ranges are smaller than other pages. */
 static void count_pipelined(const struct evb_reader *reader, int pages)
 {
     int count = reader->pipeline.count;
