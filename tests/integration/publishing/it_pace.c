@@ -153,10 +153,12 @@ START_TEST(burst_reaches_redis_and_handlers_whole)
 }
 END_TEST
 
+/* The default backoff would grow to almost the two seconds after which the outbox has stalled. */
 START_TEST(burst_outlasts_a_broken_connection)
 {
     server = server_start(NULL);
-    bus = server_bus(server, "outbox.events", "10", NULL);
+    bus = server_bus(server, "outbox.events", "10", "reconnect.backoff", "20ms",
+                     "reconnect.backoff.max", "20ms", NULL);
     for (int i = 0; i < 5; i++) {
         fill(100, 0);
         ck_assert_int_ge(server_command(server, "CLIENT KILL TYPE normal"), 1);
