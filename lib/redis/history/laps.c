@@ -22,7 +22,7 @@ void evb_laps_note_room(struct evb_laps *laps, bool has_room, int64_t now_ms)
 static void begin_lap(struct evb_laps *laps, const struct evb_lap_mark *mark)
 {
     laps->start = *mark;
-    laps->live_events = laps->read_events = laps->waited_ms = 0;
+    laps->live_events = laps->read_events = laps->trimmed = laps->waited_ms = 0;
 }
 
 /* Otherwise the handler limits the pace, and a faster link would not help. */
@@ -42,23 +42,27 @@ static bool lacks_bandwidth(const struct evb_laps *laps, uint64_t read, uint64_t
            4 * laps->live_events > laps->read_events;
 }
 
-static void follow_trend(struct evb_laps *laps, const struct evb_lap_mark *end, bool has_lost)
+/* Trimming brings a reader closer to the end, but is no gain. It does not count as a loss for the
+ * verdict, because a reader that returned to its channel would miss even more events. */
+static void follow_trend(struct evb_laps *laps, const struct evb_lap_mark *end, uint64_t read,
+                         uint64_t added)
 {
     int weight = (int)evb_min((end->now_ms - laps->start.now_ms) / EVB_LAP_MS, LAP_WEIGHT_MAX);
-    laps->losses = has_lost ? laps->losses + weight : 0;
+    laps->losses = read < added ? laps->losses + weight : 0;
+    laps->setbacks = read < added + (uint64_t)laps->trimmed ? laps->setbacks + weight : 0;
     laps->idle_laps = was_idle(laps, end) ? laps->idle_laps + weight : 0;
 
     uint64_t distance = end->last > end->at ? end->last - end->at : 0;
     if (distance < laps->losing_distance)
-        laps->losing_distance = 0;
-    if (laps->losses > LOSSES_MAX && !laps->losing_distance)
+        laps->losing_distance = laps->trimmed ? distance : 0;
+    if (laps->setbacks > LOSSES_MAX && !laps->losing_distance)
         laps->losing_distance = distance;
 }
 
 static void judge(struct evb_laps *laps, const struct evb_lap_mark *end)
 {
     uint64_t read = end->at - laps->start.at, added = end->last - laps->start.last;
-    follow_trend(laps, end, read < added);
+    follow_trend(laps, end, read, added);
 
     bool is_worth_trying = laps->losses % RETRY_LAPS <= LOSSES_MAX;
     /* With the link to itself, a reader keeps its handler busier. That is no reason to go back. */

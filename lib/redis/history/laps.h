@@ -22,9 +22,11 @@ struct evb_laps {              /* all zero: the reader has not begun */
     struct evb_lap_mark start; /* of the current lap */
     int64_t live_events;       /* that arrived in this lap */
     int64_t read_events;       /* that the pages of this lap contained */
+    int64_t trimmed;           /* entries that a gap skipped in this lap */
     int64_t waited_ms;         /* for room in the backlog, in this lap */
     int64_t waiting_since_ms;  /* monotonic; 0: the backlog has room */
     int losses;                /* consecutive laps in which the reader fell further behind */
+    int setbacks;              /* the same, if trimmed entries count as unread */
     int idle_laps;             /* consecutive laps in which it mostly waited for the link */
     uint64_t losing_distance;  /* entries behind when it began to count as losing; 0: it does not */
     enum evb_lap_verdict {
@@ -43,7 +45,8 @@ void evb_laps_inherit(struct evb_laps *laps, const struct evb_laps *from);
 
 bool evb_laps_is_outrun(const struct evb_laps *laps, int64_t now_ms);
 /* The reader has fallen further behind for over two minutes, whatever the cause. That lasts until
- * it is closer to the end than it was then, so that one good lap does not split an incident. */
+ * it is closer to the end than it was then, so that one good lap does not split an incident.
+ * Entries that are trimmed before it reads them are no gain. */
 bool evb_laps_is_losing(const struct evb_laps *laps);
 /* For over two minutes, the link has limited the reader's pace, rather than its consumer. */
 bool evb_laps_is_link_bound(const struct evb_laps *laps);

@@ -637,6 +637,7 @@ static bool check_next(struct evb_reader *reader, const struct evb_reply *page,
         return true;
     }
     lost.loss = evb_loss_between(reader->at, next, begun > 0 ? (uint64_t)begun : 0, &lost.count);
+    reader->laps.trimmed += evb_max(lost.count, 0);
     lost.from_ms = lost_since(reader, lost.loss, reader->at);
     lost.to_ms = lost.loss == EVB_LOSS_TRIMMED ? (int64_t)next.ms : 0;
     if (lost.to_ms && lost.to_ms < lost.from_ms) /* the last proof came from another master */

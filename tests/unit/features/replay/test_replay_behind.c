@@ -464,6 +464,23 @@ START_TEST(lost_ground_degrades_health_and_is_logged_once)
 }
 END_TEST
 
+START_TEST(lost_ground_degrades_health_while_the_history_is_trimmed)
+{
+    struct evb_reader *reader = begin_laps(start_behind("from=all durable=ledger"));
+    for (int lap = 1; lap <= 11; lap++) {
+        uint64_t distance = (uint64_t)sent - reader->at.n;
+        publish(BURST);
+        ck_assert_int_gt(server_command(real, "XTRIM evbus:history:{0} MAXLEN %d", (int)distance),
+                         0);
+        RUN_UNTIL(evbus_stat(bus, "gaps") >= lap);
+        reader->laps.waited_ms += 4 * (int64_t)EVB_LAP_MS;
+        end_lap(reader);
+        ck_assert_int_eq(health_has("\"status\":\"degraded\""), lap > 8);
+    }
+    ck_assert(health_has("t.* (durable ledger) has been losing ground"));
+}
+END_TEST
+
 START_TEST(resumable_subscription_degrades_health_only_for_its_link)
 {
     bool is_consumer_slow = _i;
@@ -520,7 +537,7 @@ START_TEST(recovery_continues_for_those_that_cannot_read)
     outrun(recovery);
     ck_assert(recovery->running);
 
-    recovery->laps.losses = 8;
+    recovery->laps.losses = recovery->laps.setbacks = 8;
     for (int lap = 0; lap < 2; lap++) {
         publish(BURST);
         RUN_UNTIL(recovery->laps.live_events >= BURST);
@@ -618,6 +635,7 @@ int main(int argc, char **argv)
     tcase_add_test(tests, refused_history_ends_the_absence_with_a_gap);
     tcase_add_loop_test(tests, lost_ground_degrades_health_and_is_logged_once, 0,
                         (int)EVB_COUNT(losers));
+    tcase_add_test(tests, lost_ground_degrades_health_while_the_history_is_trimmed);
     tcase_add_loop_test(tests, resumable_subscription_degrades_health_only_for_its_link, 0, 2);
     tcase_add_test(tests, outrun_recovery_hands_over_and_leaves_only_busy_channels);
     tcase_add_loop_test(tests, recovery_continues_for_those_that_cannot_read, 0, 2);

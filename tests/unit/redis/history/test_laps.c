@@ -7,6 +7,7 @@
 struct lap {
     int read, added, live; /* events */
     int busy_ms, waited_ms;
+    int trimmed; /* entries */
 };
 
 static const struct lap losing = {.read = 500, .added = 700, .live = 500};
@@ -32,7 +33,8 @@ static bool run_lap(struct lap lap)
     evb_laps_note_room(&laps, true, mark.now_ms + lap.waited_ms);
     laps.live_events += lap.live;
     laps.read_events += lap.read;
-    mark.at += (uint64_t)lap.read;
+    laps.trimmed += lap.trimmed;
+    mark.at += (uint64_t)(lap.read + lap.trimmed);
     mark.last += (uint64_t)lap.added;
     mark.busy_ms += lap.busy_ms;
 
@@ -107,6 +109,38 @@ START_TEST(losing_lasts_until_the_reader_is_closer_than_at_its_start)
     ck_assert(evb_laps_is_losing(&laps));
     run_lap((struct lap){.read = 701, .added = 700});
     ck_assert(!evb_laps_is_losing(&laps));
+}
+END_TEST
+
+/* The history is trimmed in steps, so the distance rises and falls. */
+START_TEST(trimming_hides_no_lost_ground)
+{
+    for (int lap = 1; lap <= 40; lap++) {
+        run_lap((struct lap){.read = 500, .added = 700, .trimmed = lap % 2 ? 0 : 450});
+        ck_assert_int_eq(evb_laps_is_losing(&laps), lap > 8);
+    }
+    run_lap(losing);
+    run_lap((struct lap){.read = 900, .added = 700});
+    ck_assert(evb_laps_is_losing(&laps));
+    run_lap((struct lap){.read = 701, .added = 700});
+    ck_assert(!evb_laps_is_losing(&laps));
+}
+END_TEST
+
+START_TEST(trimmed_replay_that_outpaces_new_events_is_no_trend)
+{
+    for (int lap = 1; lap <= 40; lap++) {
+        run_lap((struct lap){.read = 500, .added = 100, .trimmed = 1000});
+        ck_assert(!evb_laps_is_losing(&laps));
+    }
+}
+END_TEST
+
+/* Back on its channel, it would read even fewer events before they are trimmed. */
+START_TEST(trimmed_reader_stays_outrun)
+{
+    for (int lap = 1; lap <= 20; lap++)
+        ck_assert(run_lap((struct lap){.read = 500, .added = 700, .live = 500, .trimmed = 200}));
 }
 END_TEST
 
@@ -191,6 +225,9 @@ int main(int argc, char **argv)
     tcase_add_test(tests, verdict_ends_while_the_backlog_stays_full);
     tcase_add_test(tests, verdict_without_gain_is_suspended_for_eight_minutes);
     tcase_add_test(tests, losing_lasts_until_the_reader_is_closer_than_at_its_start);
+    tcase_add_test(tests, trimming_hides_no_lost_ground);
+    tcase_add_test(tests, trimmed_replay_that_outpaces_new_events_is_no_trend);
+    tcase_add_test(tests, trimmed_reader_stays_outrun);
     tcase_add_test(tests, burst_between_gains_is_no_trend);
     tcase_add_test(tests, three_long_laps_are_a_trend);
     tcase_add_test(tests, link_bound_needs_consecutive_idle_laps);
