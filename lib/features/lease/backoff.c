@@ -106,8 +106,9 @@ static void warn_of_long_schedule(const struct evb_retrier *retrier)
     if (left_ms < 0)
         evb_log(
             &bus->log, EVB_LOG_ROUTINE,
-            "%s: the delays of retries=%lld outlast history.ttl, so events behind a failing one "
-            "can expire: use retries=forever or at most retries=%d, or raise history.ttl",
+            "%s: the delays of retries=%lld outlast the history, so events behind a failing one "
+            "can expire: use retries=forever or at most retries=%d, or set history.ttl above their "
+            "sum",
             retrier->sub->entry->pattern, (long long)plan->most, retry - 1);
 }
 

@@ -85,7 +85,7 @@ static void on_log(int level, const char *line, void *user)
     struct process *process = user;
     process->skip_warnings += level == EVBUS_LOG_WARNING && strstr(line, "skipped after a failure");
     process->requested_skips += strstr(line, "event 3 of type row is skipped at an") != NULL;
-    process->schedule_warnings += strstr(line, "or at most retries=11,") != NULL;
+    process->schedule_warnings += strstr(line, "retries=11, or set history.ttl above") != NULL;
 }
 
 static evbus *open_bus(const char *delay, const char *ttl)
