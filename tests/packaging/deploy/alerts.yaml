@@ -335,6 +335,27 @@ tests:
         eval_time: 20m
         exp_samples: [{labels: '{alertname="EvbusDegraded"}', value: 1}]
 
+  - name: the gap of a resolved incident fires no alert, but a later one and that of a brief stall do
+    interval: 30s
+    input_series:
+      - {series: 'evbus_healthy{instance="once",bus="shop"}', values: 1x9 0x6 1x30}
+      - {series: 'evbus_state{instance="once",bus="shop",state="stalled"}', values: 0x9 1x6 0x30}
+      - {series: 'evbus_gaps_by_cause_total{instance="once",bus="shop",cause="unkept"}', values: 0x9 1x5 2x31}
+      - {series: 'evbus_healthy{instance="later",bus="shop"}', values: 1x9 0x6 1x30}
+      - {series: 'evbus_state{instance="later",bus="shop",state="stalled"}', values: 0x9 1x6 0x30}
+      - {series: 'evbus_gaps_by_cause_total{instance="later",bus="shop",cause="unkept"}', values: 0x9 1x8 2x28}
+      - {series: 'evbus_healthy{instance="brief",bus="shop"}', values: 1x9 0 1x36}
+      - {series: 'evbus_state{instance="brief",bus="shop",state="stalled"}', values: 0x9 1 0x36}
+      - {series: 'evbus_gaps_by_cause_total{instance="brief",bus="shop",cause="unkept"}', values: 0x9 1x37}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (max_over_time(ALERTS{alertstate="firing"}[20m]))
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="EvbusDegraded",instance="once"}', value: 1}
+          - {labels: '{alertname="EvbusDegraded",instance="later"}', value: 1}
+          - {labels: '{alertname="EvbusGap",instance="later"}', value: 1}
+          - {labels: '{alertname="EvbusGap",instance="brief"}', value: 1}
+
   - name: a stalled subscription hides no trimmed events, and nothing of other buses or names
     interval: 1m
     input_series:
