@@ -232,8 +232,8 @@ static void print_help(void)
            "--help", "print this help", "--version", "print the version");
     printf("\n"
            "Bus settings also come from the environment: see evbus_config(5). The gateway is\n"
-           "a service: give it the same history.* settings as your other services, and an\n"
-           "outbox.file of its own, if any.\n");
+           "a service: give it the history.enabled and history.exclude of your other\n"
+           "services, and an outbox.file of its own, if any.\n");
 }
 
 /* NULL: there is none, which has been said. */
