@@ -11,6 +11,8 @@
 
 enum { WIDTH = 80, INDENT = 4, NAME_ROOM = 128, RULE_ROOM = 256 };
 
+static const char UNSET[] = "(unset)";
+
 /* ---- one setting ---- */
 
 /* outbox.full: EVBUS_OUTBOX_FULL */
@@ -166,14 +168,23 @@ static const char *shown(const char *value)
     return *value ? value : "(none)";
 }
 
+/* The help describes such a default, because the value that the library reports would act
+ * differently if it were set. */
+static bool has_no_default_value(int index)
+{
+    return strstr(evbus_config_help(index), "Unset, ") != NULL;
+}
+
 /* The reported default of queue.size and queue.bytes is only their prefetch limit. Their help has
- * the general one. Returns what to print as the default, or NULL for other settings. */
+ * the general one. Returns what to print as the default, or NULL if that is a value. */
 static const char *describe_unset(int index, char out[RULE_ROOM])
 {
     char general[32];
     const char *unset = strstr(evbus_config_help(index), "Unset, ");
-    if (!unset || sscanf(unset, "Unset, it is %31[^,]", general) != 1)
+    if (!unset)
         return NULL;
+    if (sscanf(unset, "Unset, it is %31[^,]", general) != 1)
+        return UNSET;
     snprintf(out, RULE_ROOM, "%s, but less for prefetching", general);
     return out;
 }
@@ -192,7 +203,8 @@ static int print_table(const struct cli *cli)
         if (i > 0 && !same_group(evbus_config_key(i - 1), key))
             printf("\n");
         printf("%s%-22s%s %-20s %s\n", cli->colour ? "\033[1m" : "", key,
-               cli->colour ? "\033[0m" : "", shown(evbus_config_default(i)), variable);
+               cli->colour ? "\033[0m" : "",
+               has_no_default_value(i) ? UNSET : shown(evbus_config_default(i)), variable);
         print_wrapped(name_help(i));
     }
     return cli->json ? print_value(rows) : CLI_OK;
@@ -245,6 +257,31 @@ static void tell_mode(const struct cli *cli)
     }
 }
 
+/* Every URL gives sentinel.master a value, but without Sentinels, setting it causes a warning. */
+static bool is_set(const struct cli *cli, const char *key, const char *origin)
+{
+    if (strcmp(key, "sentinel.master") == 0 && *evbus_config_get(cli->config, "redis.url") &&
+        !*evbus_config_get(cli->config, "sentinel.hosts"))
+        return false;
+    return strcmp(origin, "default") != 0 && strcmp(origin, "wire.format") != 0;
+}
+
+/* A setting that nobody has set becomes a comment, so that it stays unset in a settings file. */
+static void print_settings_file(const struct cli *cli, char *dump)
+{
+    char *rest = dump;
+    for (int i = 0; i < evbus_config_count(); i++) {
+        const char *line = rest, *origin = take_origin(&rest), *key = evbus_config_key(i);
+        if (is_set(cli, key, origin))
+            printf("%s\n", line);
+        else if (has_no_default_value(i))
+            printf("#%-21s = %-24s  # %s\n", key, UNSET, origin);
+        else
+            printf("#%-21s%s\n", key, strstr(line, " = "));
+    }
+    fputs(rest, stdout); /* the warnings */
+}
+
 static int print_dump(struct cli *cli)
 {
     int status = cli_settle(cli);
@@ -265,7 +302,7 @@ static int print_dump(struct cli *cli)
         }
         status = print_value(rows);
     } else {
-        output_write(dump, strlen(dump));
+        print_settings_file(cli, dump);
     }
     evbus_string_free(dump);
     return status;
@@ -291,10 +328,11 @@ const struct cli_command cli_config = {
     .summary = "List all settings or print their effective values",
     .notes = "Without an argument, the command lists every setting with its default and its\n"
              "environment variable. dump prints the effective values and their origins, with\n"
-             "secrets masked. KEY describes one setting. See also evbus_config(5).\n"
+             "secrets masked and defaults as comments. KEY describes one setting. See also\n"
+             "evbus_config(5).\n"
              "\n"
              "Examples:\n"
              "  evbus config outbox.full\n"
-             "  evbus --config app.conf config dump | grep -v '# default$'\n",
+             "  evbus --config app.conf config dump | grep -v '^#'\n",
     .run = run,
 };

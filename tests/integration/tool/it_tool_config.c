@@ -81,7 +81,10 @@ static void variable_of(const char *key, char out[128])
 static void expect_value(const char *dump, const char *key, const char *value, const char *origin)
 {
     char line[512];
-    snprintf(line, sizeof line, "%-22s = %-24s  # %s\n", key, value, origin);
+    if (strcmp(origin, "default") == 0)
+        snprintf(line, sizeof line, "\n#%-21s = %-24s  # %s\n", key, value, origin);
+    else
+        snprintf(line, sizeof line, "\n%-22s = %-24s  # %s\n", key, value, origin);
     contains(dump, line);
 }
 
@@ -101,7 +104,8 @@ START_TEST(table_has_every_setting)
     char line[256], variable[128];
     struct program *program = run(0, "config", NULL);
     for (int i = 0; i < evbus_config_count(); i++) {
-        const char *value = evbus_config_default(i);
+        const char *value =
+            strstr(evbus_config_help(i), "Unset, ") ? "(unset)" : evbus_config_default(i);
         variable_of(evbus_config_key(i), variable);
         snprintf(line, sizeof line, "%-22s %-20s %s\n    ", evbus_config_key(i),
                  *value ? value : "(none)", variable);
@@ -149,6 +153,28 @@ START_TEST(unset_queue_limits_show_both_values)
     program = run(0, "config", "-X", "queue.bytes=4MiB", "queue.bytes", NULL);
     contains(program->out, "default      64MiB, but less for prefetching\n");
     contains(program->out, "now          4MiB  # set\n");
+    program_free(program);
+}
+END_TEST
+
+static const char *const unlike_unset[][2] = {
+    {"publish.wait", "0"}, {"log.stderr", "no"}, {"claim.away", "run"}};
+
+START_TEST(default_that_no_value_equals_is_shown_as_unset)
+{
+    const char *key = unlike_unset[_i][0], *value = unlike_unset[_i][1];
+    struct program *program = run(0, "config", key, NULL);
+    contains(program->out, "default      (unset)\n");
+    contains(program->out, "now          (unset)  # default\n");
+    program_free(program);
+    program = run(0, "config", "dump", NULL);
+    expect_value(program->out, key, "(unset)", "default");
+    program_free(program);
+
+    char setting[64];
+    snprintf(setting, sizeof setting, "%s=%s", key, value);
+    program = run(0, "-X", setting, "config", "dump", NULL);
+    expect_value(program->out, key, value, "set");
     program_free(program);
 }
 END_TEST
@@ -285,21 +311,37 @@ START_TEST(dump_is_a_settings_file)
     setenv("EVBUS_KEY_PREFIX", "a # 'b:", 1);
     setenv("EVBUS_OUTBOX_FULL", "reject", 1);
     setenv("EVBUS_REDIS_HOST", "::1", 1);
+    setenv("EVBUS_WIRE_FORMAT", "zkp", 1);
     struct program *first = run(0, "config", "dump", "--json", NULL);
     struct program *text = run(0, "config", "dump", NULL);
     unsetenv("EVBUS_KEY_PREFIX");
     unsetenv("EVBUS_OUTBOX_FULL");
     unsetenv("EVBUS_REDIS_HOST");
+    unsetenv("EVBUS_WIRE_FORMAT");
     struct program *again =
         run(0, "--config", write_file("again.conf", text->out), "config", "dump", "--json", NULL);
     json_t *a = parse(first), *b = parse(again);
-    for (int i = 0; i < evbus_config_count(); i++)
-        ck_assert_str_eq(field(json_array_get(a, (size_t)i), "value"),
-                         field(json_array_get(b, (size_t)i), "value"));
+    for (size_t i = 0; i < (size_t)evbus_config_count(); i++) {
+        json_t *before = json_array_get(a, i), *after = json_array_get(b, i);
+        ck_assert_str_eq(field(before, "value"), field(after, "value"));
+        if (!strstr(field(before, "origin"), "EVBUS_")) /* it stays unset */
+            ck_assert_str_eq(field(before, "origin"), field(after, "origin"));
+    }
     contains(field(row_of(b, "outbox.full"), "origin"), "again.conf:");
     json_decref(a);
     json_decref(b);
     program_free(first);
+    program_free(text);
+    program_free(again);
+}
+END_TEST
+
+START_TEST(dump_of_a_url_loads_without_warnings)
+{
+    struct program *text = run(0, "-u", "redis://127.0.0.1:7000", "config", "dump", NULL);
+    struct program *again =
+        run(0, "--config", write_file("url.conf", text->out), "config", "dump", NULL);
+    ck_assert_str_eq(again->err, "");
     program_free(text);
     program_free(again);
 }
@@ -390,10 +432,12 @@ int main(int argc, char **argv)
     suite_add(suite, "one_setting", one_setting, 20);
     suite_add(suite, "unset_queue_limits_show_both_values", unset_queue_limits_show_both_values,
               20);
+    suite_add_loop(suite, NULL, default_that_no_value_equals_is_shown_as_unset, 20, 3);
     suite_add(suite, "dump_names_origins", dump_names_origins, 20);
     suite_add(suite, "dump_with_a_prefix", dump_with_a_prefix, 20);
     suite_add(suite, "dump_masks_secrets", dump_masks_secrets, 20);
     suite_add(suite, "dump_is_a_settings_file", dump_is_a_settings_file, 20);
+    suite_add(suite, NULL, dump_of_a_url_loads_without_warnings, 20);
     suite_add(suite, "dump_tells_of_no_redis", dump_tells_of_no_redis, 20);
     suite_add(suite, "wrong_words", wrong_words, 20);
     suite_add(suite, "broken_environment", broken_environment, 20);
