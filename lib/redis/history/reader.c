@@ -841,6 +841,8 @@ static void take_page(struct evb_reader *reader, const struct evb_reply *page)
         return;
     }
     snprintf(reader->cursor->epoch, sizeof reader->cursor->epoch, "%s", page->item[1]->text);
+    if (strcmp(reader->cursor->epoch, reader->stream->facts.epoch) == 0)
+        evb_position_read(page->item[2]->text, page->item[2]->length, &reader->stream->page_end);
     bool last = strcmp(page->item[0]->text, "end") == 0 && reader->pipeline.count == 0;
     uint64_t before = reader->at.n;
     if ((seeks && !begin_at_step(reader, page)) || !hand_out(reader, page) ||

@@ -113,6 +113,8 @@ struct evb_stream {
     uint64_t sent_seq; /* of the last event in a call */
     int undeclared;    /* calls in a row that lacked streams of groups */
     struct evb_stream_facts facts;
+    struct evb_position page_end; /* the history's last position in a page since those facts */
+
     int64_t asked_ms;  /* monotonic: when the last fence was sent */
     int64_t oom_ms;    /* monotonic: when a call was last refused at maxmemory; 0: never */
     bool told;         /* that it is lacking, in the log */

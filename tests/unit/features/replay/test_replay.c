@@ -344,6 +344,22 @@ START_TEST(a_rollback_ahead_of_a_lagging_subscription_is_reported)
 }
 END_TEST
 
+/* The last two events have not arrived live, so only a page has shown that they exist. */
+START_TEST(a_rollback_of_the_end_that_a_page_named_is_reported)
+{
+    evbus_queue *queue = lag_after_three_of(20);
+    put(2, false);
+    pull_until(queue, "r4 ");
+    keeper_roll_back(keeper, _i ? 2 : 0);
+    put(3, false);
+    scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
+    pull_until(queue, "r23 ");
+    ck_assert_int_eq(evbus_stat(bus, "gaps"), _i);
+    ck_assert_int_eq(strstr(story, "gap:rolled-back") != NULL, _i);
+    evbus_queue_free(queue);
+}
+END_TEST
+
 /* Nobody knows how much was lost before its position: the gap covers the minute that is reread. */
 START_TEST(a_gap_covers_the_rollback_when_no_step_is_left)
 {
@@ -733,6 +749,7 @@ int main(void)
     tcase_add_test(tests, flushed_while_it_reads);
     tcase_add_loop_test(tests, flushed_while_it_lags, 0, 2);
     tcase_add_test(tests, a_rollback_ahead_of_a_lagging_subscription_is_reported);
+    tcase_add_loop_test(tests, a_rollback_of_the_end_that_a_page_named_is_reported, 0, 2);
     tcase_add_test(tests, lagging_during_a_handshake_that_fails_misses_nothing);
     tcase_add_test(tests, lagging_during_the_first_handshake_rereads_nothing_from_before);
     tcase_add_test(tests, a_gap_covers_the_rollback_when_no_step_is_left);

@@ -81,6 +81,37 @@ START_TEST(told_apart)
 }
 END_TEST
 
+/* Two were received. A barrier's reply named entry 4, but the live events were still on their way. */
+static const struct {
+    const char *happened, *story;
+    bool has_gap;
+} unreceived[] = {
+    {"", "e3 e4 live ", false},
+    {"p2", "e3 e4 e5 e6 live ", false},
+    {"p2 t1", "gap:trimmed:3 e6 live ", true},
+    {"f p1", "gap:flushed:-1 e1 live ", true},
+    {"r2", "gap:rolled-back:-1 live ", true},
+    {"r1", "e3 gap:rolled-back:-1 live ", true},
+    {"r2 p3", "e3 e4 e5 gap:rolled-back:-1 live ", true},
+    {"r3 p3", "gap:rolled-back:-1 e2 e3 e4 live ", true}, /* one gap for both */
+};
+
+START_TEST(rollback_of_unreceived_entries_is_reported_once)
+{
+    hear_2();
+    others_publish(2, false);
+    redis.stream.facts.last = keeper_position(keeper, 4);
+    drop_and_come_back(unreceived[_i].happened);
+    await_live(unreceived[_i].story);
+    if (unreceived[_i].has_gap) {
+        ck_assert_int_le(last_gap.from_ms, KEEPER_MS + 3);
+        ck_assert_int_ge(last_gap.to_ms, KEEPER_MS + 4);
+    }
+    drop_and_come_back("");
+    await_live("live ");
+}
+END_TEST
+
 static void happen_now(void *words)
 {
     happen(words);
@@ -399,6 +430,8 @@ int main(void)
     tcase_set_timeout(tests, 60);
     tcase_add_checked_fixture(tests, setup_history, teardown_history);
     tcase_add_loop_test(tests, told_apart, 0, (int)EVB_COUNT(losses));
+    tcase_add_loop_test(tests, rollback_of_unreceived_entries_is_reported_once, 0,
+                        (int)EVB_COUNT(unreceived));
     tcase_add_loop_test(tests, let_go_in_between, 0, (int)EVB_COUNT(late));
     tcase_add_loop_test(tests, too_many, 0, (int)EVB_COUNT(limits));
     tcase_add_loop_test(tests, too_slow, 0, 2);
