@@ -13,6 +13,7 @@
 
 enum {
     BLOCK = 4096,
+    LONG_FRAME = 64 << 10,
     COUNT_MOST = 2 * 65536 + 16, /* a small hash comes whole, whatever HSCAN asks for */
     LINE_MOST = 64 << 10,        /* the errors of Redis are of some hundred bytes */
     STRING_MOST = 512 << 20      /* Redis's proto-max-bulk-len */
@@ -159,15 +160,15 @@ static void free_spare_blocks(struct evb_gate *gate)
     }
 }
 
-/* The first block stays: most replies fit into it. The others stay until the next reply has ended.
- * Otherwise malloc would return each page of the history to the kernel, and request it again. */
+/* The first block stays: most replies fit into it. Those of a long reply stay until the next one
+ * has ended. Otherwise malloc would return each page of the history to the kernel. */
 void evb_gate_reset(struct evb_gate *gate)
 {
     free_spare_blocks(gate);
     while (gate->block && (gate->block->older || gate->block->room > BLOCK)) {
         struct evb_arena_block *block = gate->block;
         gate->block = block->older;
-        if (block->room > BLOCK) {
+        if (block->room > BLOCK || gate->frame_bytes < LONG_FRAME) {
             evb_free(block);
             continue;
         }

@@ -306,7 +306,6 @@ START_TEST(arena)
             ck_assert_int_eq(reply->item[k]->text[4999], '0' + k);
         ck_assert_int_gt(failing_live(), 1);
         evb_gate_reset(&feed.gate);
-        evb_gate_reset(&feed.gate);
         ck_assert_int_eq(failing_live(), 1);
     }
     feed_fini(&feed);
@@ -339,12 +338,12 @@ START_TEST(a_long_reply_leaves_its_blocks_to_the_next_one)
     struct feed feed;
     failing_install();
     feed_init(&feed, false);
-    read_numbers(&feed, 400);
+    read_numbers(&feed, 1500);
     long long blocks = failing_live();
     ck_assert_int_gt(blocks, 4);
     evb_gate_reset(&feed.gate);
-    ck_assert_int_eq(failing_live(), blocks);
-    read_numbers(&feed, 400);
+    ck_assert_int_eq(failing_live(), blocks - 1); /* the array of items had a larger block */
+    read_numbers(&feed, 1500);
     ck_assert_int_eq(failing_live(), blocks);
     evb_gate_reset(&feed.gate);
     read_numbers(&feed, 1);
