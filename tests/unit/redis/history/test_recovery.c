@@ -265,6 +265,37 @@ START_TEST(cut_off_in_mid_page)
 }
 END_TEST
 
+static void cut_for_good(void *unused)
+{
+    scripted_listen(server, false);
+    cut(unused);
+}
+
+/* The outage's own gap begins with the last connection's end, so it misses an unread backlog. */
+START_TEST(losing_the_history_reports_an_unfinished_recovery)
+{
+    char backoff[] = "backoff ";
+    bool is_unfinished = _i;
+    hear_2();
+    if (is_unfinished)
+        keeper_after(keeper, KEEPER_READ, cut_for_good, NULL);
+    drop_and_come_back("p3");
+    if (!is_unfinished) {
+        await_live("e3 e4 e5 live ");
+        cut_for_good(NULL);
+    }
+    await_story(backoff);
+    story[0] = '\0';
+    evb_recovery_forget(&redis.recovery);
+    evb_recovery_forget(&redis.recovery);
+    expect_story(is_unfinished ? "gap:refused:-1 " : "");
+    if (is_unfinished) {
+        ck_assert_int_eq(last_gap.from_ms, KEEPER_MS + 2);
+        ck_assert_int_ge(last_gap.to_ms, KEEPER_MS + 5);
+    }
+}
+END_TEST
+
 static void cut_and_trim(void *unused)
 {
     char two_left[] = "t2";
@@ -437,6 +468,7 @@ int main(void)
     tcase_add_loop_test(tests, too_slow, 0, 2);
     tcase_add_loop_test(tests, refused, 0, (int)EVB_COUNT(refusals));
     tcase_add_loop_test(tests, refused_and_not_needed, 0, 2);
+    tcase_add_loop_test(tests, losing_the_history_reports_an_unfinished_recovery, 0, 2);
     tcase_add_loop_test(tests, cut_off_in_mid_page, 0, 2);
     tcase_add_test(tests, cut_off_after_a_flush);
     tcase_add_loop_test(tests, live_meanwhile, 0, 2);
