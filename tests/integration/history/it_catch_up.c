@@ -67,7 +67,8 @@ static void end(void)
     server_free(server);
 }
 
-/* Runs on the loop, and fixes the window and the budget as for a distant server. */
+/* Runs on the loop, and fixes the window and the budget as for a distant server. It rules out
+ * ranges (it_ranges.c), which are pipelined more deeply, and whose sizes vary from run to run. */
 static int handle_in_order(evbus_sub *sub, evbus_event *event, void *user)
 {
     struct evb_reader *reader = &evb_replay_of(sub)->reader;
@@ -75,6 +76,7 @@ static int handle_in_order(evbus_sub *sub, evbus_event *event, void *user)
     ck_assert_int_eq(atoi(evbus_event_data(event, NULL) + 1), handled);
     reader->page.least = reader->page.most = WINDOW;
     reader->budget = 1 << 20;
+    reader->range_bytes = INT32_MIN;
     reader->asks->round_trip_us = reader->pipeline.took_us = scenario == SPACED ? 20000 : 1;
     if (reader->pipeline.count > deepest)
         deepest = reader->pipeline.count;
