@@ -1,5 +1,5 @@
 // One pod of a service, for wire.format=aiponge: see README.md.
-//     REDIS_URL=redis://127.0.0.1 node musicService.js 3000
+//     REDIS_URL=redis://127.0.0.1 node musicService.ts 3000
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { Bus, type Event } from 'evbus';
