@@ -1,6 +1,6 @@
 // event.js - received events. They are plain values, copied from the library a batch at a time.
 'use strict';
-const { inspect, types } = require('node:util');
+const { inspect } = require('node:util');
 const { misuse } = require('./arguments.js');
 const { fromJson } = require('./json.js');
 const { C, ENOENT, EvbusError } = require('./native.js');
@@ -243,7 +243,7 @@ class Event {
  */
 function toReason(error) {
   // Under Jest, the errors of Node.js itself belong to another context and are no instances of Error.
-  const isError = error instanceof Error || error instanceof DOMException || types.isNativeError(error);
+  const isError = error instanceof Error || Error.isError(error);
   const describesItself =
     typeof error?.toString === 'function' && error.toString !== Object.prototype.toString;
   const message = isError ? error.message || error.name : describesItself ? String(error) : error;

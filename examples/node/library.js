@@ -49,6 +49,9 @@ function candidates() {
 
 /** Throws if the library is missing or too old. */
 function load() {
+  // The library reads and writes this package's arrays of 64-bit handles.
+  if (koffi.sizeof('void *') !== 8) throw new Error('evbus needs a 64-bit build of Node.js.');
+
   const problems = [];
   let cause;
   for (const file of candidates()) {

@@ -130,29 +130,6 @@ const C = Object.fromEntries(
     .map((line) => [/evbus\w*(?=\()/.exec(line)?.[0], declare(line)]),
 );
 
-/** This package keeps handles in arrays of 64-bit numbers, but a 32-bit library reads and writes narrower arrays. */
-function convertHandleArrays() {
-  /** @type {Record<string, (...parameters: any[]) => unknown>} */
-  const converting = {};
-  for (const name of ['evbus_events_pack', 'evbus_events_finish', 'evbus_metrics_text_many']) {
-    const call = C[name];
-    converting[name] = (handles, count, ...rest) =>
-      call(Uint32Array.from(handles.subarray(0, count), Number), count, ...rest);
-  }
-
-  const nextMany = C.evbus_queue_next_many;
-  converting.evbus_queue_next_many = (queue, timeout, handles, tags, max) => {
-    const addresses = new Uint32Array(max);
-    const count = nextMany(queue, timeout, addresses, tags, max);
-    for (let i = 0; i < count; i++) handles[i] = BigInt(addresses[i]);
-    return count;
-  };
-
-  Object.assign(C, converting);
-}
-
-if (koffi.sizeof('void *') === 4) convertHandleArrays();
-
 /**
  * A string that the caller of the library must release.
  * @param {bigint | null} address

@@ -5,7 +5,6 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import Redis from 'ioredis';
 
 const BULK = 500;
@@ -60,7 +59,7 @@ async function bullmq() {
 
 /** @returns {Promise<System>} */
 async function evbus() {
-    process.env.EVBUS_LIBRARY = fileURLToPath(new URL('../../libevbus.so.0', import.meta.url));
+    process.env.EVBUS_LIBRARY = `${import.meta.dirname}/../../libevbus.so.0`;
     const { Bus } = await import('evbus');
     const bus = new Bus({ 'redis.url': `redis://127.0.0.1:${process.env.BENCH_PORT}` });
     return {
@@ -121,7 +120,7 @@ async function publisher() {
 async function receiver() {
     const redis = connect();
     await redis.flushall();
-    const child = fork(fileURLToPath(import.meta.url), [name, concurrency, 'publisher']);
+    const child = fork(import.meta.filename, [name, concurrency, 'publisher']);
     child.on('exit', () => process.exit(1));
     await once(child, 'message');
     const seen = new Set();

@@ -6,11 +6,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { Bus, TestStore } from '../index.js';
 
-const module = JSON.stringify(fileURLToPath(new URL('../index.js', import.meta.url)));
+const module = JSON.stringify(`${import.meta.dirname}/../index.js`);
 const folder = mkdtempSync(join(tmpdir(), 'evbus-node-'));
 after(() => rmSync(folder, { recursive: true }));
 const absent = join(folder, 'absent');

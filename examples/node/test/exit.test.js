@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Bus } from '../index.js';
 import { Redis } from './redis.js';
 
-const opening = `const { Bus } = require(${JSON.stringify(fileURLToPath(new URL('../index.js', import.meta.url)))});`;
+const module = JSON.stringify(`${import.meta.dirname}/../index.js`);
+const opening = `const { Bus } = require(${module});`;
 
 const run = (program) => promisify(execFile)(process.execPath, ['--eval', program], { timeout: 60000 });
 

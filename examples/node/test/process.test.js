@@ -5,7 +5,6 @@ import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { before, test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
 import { Bus } from '../index.js';
@@ -199,19 +198,12 @@ test('worker.terminate() during new Bus() leaves no thread behind', async () => 
   await until(() => countThreads() <= threads);
 });
 
-test('require() and import return the same classes, also without require(esm)', async () => {
+test('require() and import return the same classes', async () => {
   const program = `
-    const required = require(${JSON.stringify(fileURLToPath(new URL('..', import.meta.url)))});
+    const required = require(${JSON.stringify(`${import.meta.dirname}/..`)});
     import(${module}).then((imported) => console.log(Object.keys(required).every((name) => required[name] === imported[name])));`;
-  const flags = ['--no-experimental-require-module'].filter((flag) =>
-    process.allowedNodeEnvironmentFlags.has(flag),
-  );
-  const { stdout } = await promisify(execFile)(process.execPath, [
-    ...flags,
-    '--input-type=commonjs',
-    '--eval',
-    program,
-  ]);
+  const flags = ['--input-type=commonjs', '--eval', program];
+  const { stdout } = await promisify(execFile)(process.execPath, flags);
   assert.equal(stdout, 'true\n');
 });
 

@@ -114,8 +114,7 @@ for (const form of ['handler', 'loop']) {
     const [worker, client] = [await open('worker'), await open('client')];
     const [type, options] = [`thumbnail.${form}`, { group: 'resizers' }];
     const seen = [];
-    let finish;
-    const finished = new Promise((resolve) => (finish = resolve));
+    const { promise: finished, resolve: finish } = Promise.withResolvers();
     const run = ({ data }) => (seen.push(data), finished);
     const jobs = form === 'loop' ? worker.subscribe(type, options) : worker.on(type, run, options);
     const loop = async () => {
@@ -139,8 +138,7 @@ for (const form of ['handler', 'loop']) {
 test('a job that is being done when the bus closes is finished and does not come again', async () => {
   const [first, second] = [await open('first'), await open('second')];
   const seen = [];
-  let finish;
-  const finished = new Promise((resolve) => (finish = resolve));
+  const { promise: finished, resolve: finish } = Promise.withResolvers();
   let hasBegun = false;
   const slow = async ({ data }) => {
     hasBegun = true;
@@ -243,8 +241,7 @@ test('a leader that closes leaves its backlog to the next one', async () => {
 test('a durable subscription with keys repeats nothing after close()', async () => {
   const bus = await open('first');
   const started = [];
-  let release;
-  const held = new Promise((resolve) => (release = resolve));
+  const { promise: held, resolve: release } = Promise.withResolvers();
   const options = { durable: 'ledger', concurrency: 2, key: 'type' };
   const ledger = bus.on('entry.*', ({ data }) => (started.push(data), data === 0 && held), options);
   await ledger.ready();
@@ -282,8 +279,7 @@ test('an envelope is published and forwarded unchanged', async () => {
 
 test('a hanging call of a durable subscription is reported after the time of stall', async () => {
   const bus = await open('shop', { 'key.prefix': 'stall:', 'log.level': 'error' });
-  let release;
-  const released = new Promise((resolve) => (release = resolve));
+  const { promise: released, resolve: release } = Promise.withResolvers();
   await bus.on('order.paid', () => released, { durable: 'totals', stall: 20 }).ready();
   bus.publish('order.paid');
   await until(() => bus.health().states.includes('stalled'));
@@ -357,8 +353,8 @@ test('a backlog limit admits events that a job causes, but not callbacks that ou
     looped.close();
   }
 
-  let late, release;
-  const released = new Promise((resolve) => (release = resolve));
+  let late;
+  const { promise: released, resolve: release } = Promise.withResolvers();
   const handler = () => void (late ? release() : (late = released.then(() => publish())));
   await bus.on('step.handled', handler, { group: 'crew' }).ready(60_000);
   bus.publish('step.handled');

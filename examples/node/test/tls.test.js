@@ -6,11 +6,10 @@ import { readFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import { Bus } from '../index.js';
 import { Redis } from './redis.js';
 
-const module = JSON.stringify(fileURLToPath(new URL('../index.js', import.meta.url)));
+const module = JSON.stringify(`${import.meta.dirname}/../index.js`);
 const redis = new Redis();
 
 /** Returns the path of a file with a self-signed certificate and its key. */

@@ -13,19 +13,13 @@ for (const method of /** @type {const} */ (['publishWaiting', 'publishConfirmed'
     const numbers = Array.from({ length: 100 }, (_, i) => i);
     /** @type {unknown[]} */
     const seen = [];
-    const { promise, resolve } = gate();
+    const { promise, resolve } = Promise.withResolvers();
     bus.on('row', (event) => promise.then(() => seen.push(event.data)), { size: 10 });
     setTimeout(resolve, 50);
     for (const number of numbers) await bus[method]('row', number);
     await bus.close();
     assert.deepEqual(seen, numbers);
   });
-
-function gate() {
-  /** @type {(value?: unknown) => void} */
-  let resolve = () => {};
-  return { promise: new Promise((given) => (resolve = given)), resolve };
-}
 
 test('publish() throws instead of blocking the loop', async () => {
   const bus = new Bus({ 'publish.wait': '10m' });
@@ -52,7 +46,7 @@ test('a signal ends the wait of publishWaiting(), which then does not publish', 
 
 test('publishWaiting() is rejected when the time is up', async () => {
   const bus = new Bus({ 'publish.wait': '50ms' });
-  const { promise, resolve } = gate();
+  const { promise, resolve } = Promise.withResolvers();
   bus.on('row', () => promise, { size: 1 });
   const began = performance.now();
   await assert.rejects(
@@ -72,10 +66,10 @@ test('publishWaiting() is rejected when the time is up', async () => {
  */
 function fullBus(wait) {
   const bus = new Bus({ 'bus.mode': 'local-only', 'publish.wait': wait });
-  const { promise, resolve } = gate();
+  const { promise, resolve } = Promise.withResolvers();
   /** @type {unknown[]} */
   const seen = [];
-  const started = gate();
+  const started = Promise.withResolvers();
   bus.on('row.*', (event) => (started.resolve(), promise.then(() => seen.push(event.data))), { size: 1 });
   bus.publish('row.0', 'first');
   return started.promise.then(() => {
@@ -160,7 +154,7 @@ for (const method of /** @type {const} */ (['publishWaiting', 'publishConfirmed'
 
   test(`by default, ${method}() reports a stalled backlog`, async () => {
     const bus = new Bus({ 'bus.mode': 'local-only' });
-    const { promise, resolve } = gate();
+    const { promise, resolve } = Promise.withResolvers();
     bus.on('row', () => promise, { size: 1 });
     const calls = Array.from({ length: 50 }, () => bus[method]('row'));
     await Promise.allSettled(calls);
