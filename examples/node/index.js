@@ -113,6 +113,8 @@ class Bus {
   #subscriptions = new Set();
   /** @type {Promise<void> | undefined} */
   #closing;
+  /** Unlike `#closing`, it is never rejected. @type {PromiseWithResolvers<void>} */
+  #freed = Promise.withResolvers();
 
   /** @type {Api['onerror']} */
   onerror = (error, event) => this.#logFailure(error, event);
@@ -446,6 +448,15 @@ class Bus {
     return this.#closing;
   }
 
+  [Symbol.dispose]() {
+    this[Symbol.asyncDispose]().catch(({ message }) => this.#host.log(ERROR, `closing failed: ${message}`));
+  }
+
+  /** An earlier call of close() reports its own failure. */
+  [Symbol.asyncDispose]() {
+    return this.#closing ? this.#freed.promise : this.close();
+  }
+
   async #free() {
     for (const subscription of this.#subscriptions) subscription.abandon();
     const handle = this.#handle;
@@ -454,6 +465,7 @@ class Bus {
     realBuses.delete(this);
     await new Promise((resolve) => buses.release(handle, () => resolve(undefined)));
     this.#answers.free();
+    this.#freed.resolve();
   }
 
   /**

@@ -99,6 +99,10 @@ for (const [name, code] of Object.entries(workers)) {
   });
 }
 
+test('the program with using ends by itself', async () => {
+  assert.deepEqual(await run(block('await using')), { stdout: '3\n', stderr: '' });
+});
+
 test('one pattern keeps related types in order', async () => {
   const publishing = `
     for (let id = 0; id < 100; id++) for (const verb of ['joined', 'left', 'joined']) bus.publish('user.' + verb, { id });

@@ -129,3 +129,12 @@ export async function usualArguments() {
   bus.subscribe('mail', () => {});
   await bus.close(process.env.GRACE_MS);
 }
+
+export async function disposable() {
+  await using bus = new Bus<Events>();
+  using other = new Bus();
+  await using handler = bus.on('tick', () => {});
+  using loop = bus.subscribe('task.named');
+  for await (const { data } of loop) exactly<string>()(data);
+  return [other.mode, handler.pattern];
+}
