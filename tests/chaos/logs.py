@@ -165,7 +165,7 @@ class Subscription:
     def retries_in_place(self) -> float:
         if self.kind not in ("durable", "leader") or self.is_queue and self.options.get("ack") != "explicit":
             return 0
-        return float(self.options.get("retries", "0" if self.process.released else "inf").replace("forever", "inf"))
+        return float(self.options.get("retries", "inf").replace("forever", "inf"))
 
     def matches(self, event: Event) -> bool:
         return fnmatchcase(event.type, self.pattern)

@@ -215,8 +215,7 @@ class Planner:
                 self.roles[name].link = link
         if "small-outbox" in self.features and self.draws("kept-outbox", 0.5):
             for role in self.roles.values():
-                if not role.released_starts:  # The release's default drops events.
-                    role.settings.pop("outbox.full", None)
+                role.settings.pop("outbox.full", None)
         # A large event would exceed the limit by itself.
         if {"small-history", "mixed-sizes"} & {*self.features} == {"small-history"} and self.draws("byte-limit", 0.6):
             for role in self.roles.values():

@@ -25,10 +25,8 @@ def is_local(sub: Subscription, event: Event) -> bool:
     return sub.kind == "plain" and event.publisher is sub.process and event.kind == "event"
 
 
-def may_drop(sub: Subscription, event: Event) -> bool:
-    """With full=lag, only the release does, and only the process's own events."""
-    return sub.options.get("full", "lag") != "lag" or \
-        sub.process.released and event.publisher is sub.process and "size" in sub.options
+def may_drop(sub: Subscription) -> bool:
+    return sub.options.get("full", "lag") != "lag"
 
 
 def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
@@ -55,7 +53,7 @@ def local_delivery(run: Run) -> Iterator[Finding]:
         for event in missed_events(run, sub):
             # A stalled subscription reads the history, which may have lost the event.
             diverted = "size" in sub.options and (rollbacks(run, event) or was_trimmed(run, event))
-            if is_local(sub, event) and not may_drop(sub, event) and not diverted:
+            if is_local(sub, event) and not may_drop(sub) and not diverted:
                 yield Finding(f"{sub} missed {event.id}", [sub.process], event)
 
 
@@ -63,7 +61,7 @@ def remote_delivery(run: Run) -> Iterator[Finding]:
     """A plain, lagging or from= subscription receives each stored event, or a gap reports a real loss."""
     for sub in unshared(run):
         for event in missed_events(run, sub):
-            if not is_local(sub, event) and not may_drop(sub, event) and not is_loss_excused(run, [sub], event):
+            if not is_local(sub, event) and not may_drop(sub) and not is_loss_excused(run, [sub], event):
                 yield Finding(f"{sub} missed {event.id}", [sub.process], event)
 
 
@@ -71,7 +69,7 @@ def drops_are_counted(run: Run) -> Iterator[Finding]:
     """A full subscription counts each event that it drops."""
     for sub in unshared(run):
         missed = [event for event in missed_events(run, sub)
-                  if may_drop(sub, event) and (is_local(sub, event) or event.id in run.stored)]
+                  if may_drop(sub) and (is_local(sub, event) or event.id in run.stored)]
         if sub.dropped is not None and len(missed) > sub.dropped:
             yield Finding(f"{sub} missed {len(missed)} events and counted {sub.dropped}", [sub.process], missed[0])
 

@@ -25,8 +25,8 @@ static const char *const directions[][2] = {{"released", "today"}, {"today", "re
 struct server *server;
 static struct cluster cluster;
 static char address[200]; /* the settings that lead to either */
-const char *first_kind, *second_kind;
-static bool side_by_side; /* false: the first version stops before the second starts */
+const char *first_kind, *second_kind, *other_kind;
+bool side_by_side;
 
 void start(struct child *member, const char *kind, const char *settings)
 {
@@ -34,10 +34,33 @@ void start(struct child *member, const char *kind, const char *settings)
     tell(member, "open %s %s %s", address, MEMBER_SETTINGS " " QUICK_TAKEOVER, settings);
 }
 
-void setup(int direction, bool clustered)
+static int direction_count(void)
 {
-    first_kind = directions[direction][0];
-    second_kind = directions[direction][1];
+    return side_by_side ? 2 : 1;
+}
+
+int variant_of(int run)
+{
+    return run / direction_count();
+}
+
+static void choose_kinds(int run)
+{
+    first_kind = directions[run % direction_count()][0];
+    second_kind = directions[run % direction_count()][1];
+    other_kind = side_by_side ? first_kind : second_kind;
+}
+
+void setup_with_clock(int run, int64_t ahead_s)
+{
+    choose_kinds(run);
+    server = clock_server_start(ahead_s);
+    snprintf(address, sizeof address, "redis.path=%s", server->socket);
+}
+
+void setup(int run, bool clustered)
+{
+    choose_kinds(run);
     server = clustered ? NULL : server_start("appendonly yes\nappendfsync always");
     if (server) {
         snprintf(address, sizeof address, "redis.path=%s", server->socket);
@@ -192,7 +215,7 @@ START_TEST(pattern_group_backlog_and_sharing)
     start(&second, second_kind, "");
     tell(&second, "sub work ok order.* group=orders");
     expect_once(&second, NULL, "work", 101, 200);
-    start(&first, side_by_side ? first_kind : second_kind, "publish.coalesce=yes");
+    start(&first, other_kind, "publish.coalesce=yes");
     tell(&first, "sub work ok order.* group=orders");
     tell(&first, "publish order.new 201 400 0");
     tell(&second, "publish order.paid 401 600 0");
@@ -404,7 +427,7 @@ static void claim_orders(struct child *member, const char *kind)
 START_TEST(claims_by_type)
 {
     struct child first, second;
-    setup(_i % 2, _i / 2);
+    setup(_i, variant_of(_i));
     claim_orders(&first, first_kind);
     tell(&first, "schedule order.paid 1 0");
     tell(&first, "schedule order.paid 2 0");
@@ -448,18 +471,21 @@ START_TEST(failure_reasons)
     struct child first, second;
     setup(_i, false);
     start(&first, first_kind, "group.retry.delay=1h");
-    start(&second, second_kind, "");
     tell(&first, "sub work explain mail group=senders");
     tell(&first, "publish mail 1 5 0");
-    await_reasons(&second, "retrying", 5);
+    await_reasons(&first, "retrying", 5);
     finish(&first);
+    start(&second, second_kind, "");
+    await_reasons(&second, "retrying", 5);
+    finish(&second);
 
     ck_assert_int_eq(make_retries_due(server, "senders:evbus:events:mail", 5), 5);
     start(&first, first_kind, "");
     tell(&first, "sub work later mail group=senders");
     await(&first, NULL, "work", 1, 5);
-    await_reasons(&second, "in_flight", 5);
     child_kill(&first);
+    start(&second, second_kind, "");
+    await_reasons(&second, "in_flight", 5);
     tell(&second, "sub work ok mail group=senders");
     expect_once(&second, NULL, "work", 1, 5);
     finish(&second);
@@ -492,15 +518,15 @@ static void set_running(bool running)
         (running ? server_run : server_kill)(server ? server : cluster.node[i]);
 }
 
-/* The release leaves sent and unsent records; only the latter are sent, before anything new. */
+/* One version leaves sent and unsent records; only the latter are sent, before anything new. */
 START_TEST(outbox_file)
 {
     struct child writer, reader;
     char settings[200], rich[1100];
     snprintf(settings, sizeof settings, "outbox.file=%s/outbox-%d outbox.full=reject %s",
-             suite_folder(), _i, outboxes[_i].settings);
-    setup(0, outboxes[_i].clustered);
-    start(&writer, "released", settings);
+             suite_folder(), _i, outboxes[variant_of(_i)].settings);
+    setup(_i, outboxes[variant_of(_i)].clustered);
+    start(&writer, first_kind, settings);
     for (int n = 0; n < 1500; n += 100)
         tell(&writer, "publish task %d %d 0", n + 1, n + 100);
     tell(&writer, "sub rich ok rich");
@@ -511,15 +537,15 @@ START_TEST(outbox_file)
     tell(&writer, "schedule remind 1 1");
     tell(&writer, "schedule remind 2 %d", HOUR_MS);
     snprintf(rich, sizeof rich, "%s", await_last(&writer, "rich"));
-    (outboxes[_i].killed ? child_kill : finish)(&writer);
+    (outboxes[variant_of(_i)].killed ? child_kill : finish)(&writer);
 
     set_running(true);
-    start(&reader, "today", "");
+    start(&reader, second_kind, "");
     tell(&reader, "sub task ok task from=all");
     tell(&reader, "sub rich ok rich");
     tell(&reader, "sub remind ok remind");
     int first = server ? 1 : 1501; /* the nodes of the Cluster have no persistence */
-    start(&writer, "today", settings);
+    start(&writer, second_kind, settings);
     tell(&writer, "publish task 1701 1800 0");
     expect_in_order(&reader, "task", first, 1800);
     ck_assert_str_eq(await_last(&reader, "rich"), rich);
@@ -626,8 +652,8 @@ START_TEST(outbox_file_delays)
     struct child writer, reader;
     char settings[200];
     snprintf(settings, sizeof settings, "outbox.file=%s/delays-%d", suite_folder(), _i);
-    server = clock_server_start(2 * HOUR_MS / 1000);
-    member_start(&writer, directions[_i][0]);
+    setup_with_clock(_i, 2 * HOUR_MS / 1000);
+    member_start(&writer, first_kind);
     tell(&writer, "offline");
     tell(&writer, "open redis.path=%s/absent %s %s", suite_folder(),
          MEMBER_SETTINGS " " QUICK_TAKEOVER, settings);
@@ -635,8 +661,7 @@ START_TEST(outbox_file_delays)
     tell(&writer, "schedule remind 2 1");
     child_kill(&writer);
 
-    snprintf(address, sizeof address, "redis.path=%s", server->socket);
-    start(&reader, directions[_i][1], settings);
+    start(&reader, second_kind, settings);
     tell(&reader, "sub remind ok remind from=all");
     ck_assert_int_eq(await(&reader, NULL, "remind", 2, 2).came[0], 0);
     const char *left = strstr(tell(&reader, "jobs state=scheduled id=1"), "\"next_in_ms\":");
@@ -658,12 +683,12 @@ START_TEST(losses_of_a_publisher)
                                        "sub lead ok task leader=chief", "sub job ok task group=g"};
     static const char *const names[] = {"saved", "lead", "job"};
     struct child publisher, subscriber;
-    setup(_i / 3, false);
+    setup(_i, false);
     start(&publisher, first_kind, "outbox.events=5 outbox.full=drop-oldest");
     start(&subscriber, first_kind, "");
-    tell(&subscriber, "%s", subs[_i % 3]);
+    tell(&subscriber, "%s", subs[variant_of(_i)]);
     tell(&publisher, "publish task 1 1 0");
-    expect_once(&subscriber, NULL, names[_i % 3], 1, 1);
+    expect_once(&subscriber, NULL, names[variant_of(_i)], 1, 1);
     finish(&subscriber);
     set_running(false);
     tell(&publisher, "offline");
@@ -674,7 +699,7 @@ START_TEST(losses_of_a_publisher)
 
     start(&subscriber, second_kind, "");
     tell(&subscriber, "sub gap ok evbus.gap");
-    tell(&subscriber, "%s", subs[_i % 3]);
+    tell(&subscriber, "%s", subs[variant_of(_i)]);
     const char *gap = await_last(&subscriber, "gap");
     ck_assert_msg(strstr(gap, "\"cause\":\"dropped\"") && strstr(gap, "\"pattern\":\"task\""), "%s",
                   gap);
@@ -764,10 +789,10 @@ START_TEST(start_times)
 {
     static const char *const options[] = {"durable=reports", "leader=chief", "group=g"};
     struct child subscriber;
-    setup(_i / 3, false);
+    setup(_i, false);
     record_overflow("task.before");
     start(&subscriber, first_kind, "");
-    tell(&subscriber, "sub work ok task.* %s", options[_i % 3]);
+    tell(&subscriber, "sub work ok task.* %s", options[variant_of(_i)]);
     tell(&subscriber, "publish task.kept 1 1 0");
     expect_once(&subscriber, NULL, "work", 1, 1);
     finish(&subscriber);
@@ -776,7 +801,7 @@ START_TEST(start_times)
     start(&subscriber, second_kind, "");
     tell(&subscriber, "sub oldest ok evbus.gap limit=1");
     tell(&subscriber, "sub newest ok evbus.gap");
-    tell(&subscriber, "sub work ok task.* %s", options[_i % 3]);
+    tell(&subscriber, "sub work ok task.* %s", options[variant_of(_i)]);
     ck_assert_msg(strstr(await_last(&subscriber, "oldest"), "task.after"), "%s", subscriber.line);
     tell(&subscriber, "publish task.kept 41 41 0");
     await(&subscriber, NULL, "work", 41, 41);
@@ -789,9 +814,9 @@ END_TEST
 /* A member dies while it copies the history. Its successor has no from= of its own. */
 START_TEST(copy_ranges)
 {
-    const char *pattern = _i / 2 ? "order.*" : "order.new";
+    const char *pattern = variant_of(_i) ? "order.*" : "order.new";
     struct child first, second;
-    setup(_i % 2, false);
+    setup(_i, false);
     start(&first, first_kind, "publish.coalesce=yes");
     tell(&first, "publish order.new 1 1900 0");
     tell(&first, "sub work later %s group=orders from=all size=4", pattern);
@@ -869,10 +894,11 @@ END_TEST
 START_TEST(skip_requests)
 {
     struct child admin, holder;
-    setup(_i % 2, false);
+    setup(_i, false);
     start(&admin, first_kind, "");
     start(&holder, second_kind, "lease.ttl=6s");
-    tell(&holder, "sub work fail task %s=reports retries=100", _i / 2 ? "leader" : "durable");
+    tell(&holder, "sub work fail task %s=reports retries=100",
+         variant_of(_i) ? "leader" : "durable");
     tell(&admin, "schedule task 1 0");
     tell(&admin, "schedule task 2 0");
     for (struct wait w = wait_for(FAST_MS); await(&holder, NULL, "work", 1, 1).most < 2;)
@@ -896,20 +922,21 @@ START_TEST(served_range_after_eviction)
     start(&first, first_kind, "");
     tell(&first, "sub work ok order.* group=orders");
     finish(&first);
-    start(&first, first_kind, "");
-    start(&second, second_kind, "");
     for (int n = 1; n <= 3; n++) {
-        struct child *publisher = n % 2 ? &first : &second;
-        tell(publisher, "publish order.new %d %d 0", n, n);
-        tell(publisher, "publish other 1 1 0");
+        const char *kinds[] = {first_kind, second_kind, other_kind};
+        struct child publisher;
+        start(&publisher, kinds[n - 1], "");
+        tell(&publisher, "publish order.new %d %d 0", n, n);
+        tell(&publisher, "publish other 1 1 0");
+        finish(&publisher);
         ck_assert_int_eq(
             server_command(server, "XLEN " REGISTRY_KEY ":orders:evbus:events:order.*"), n);
         ck_assert_int_eq(server_command(server, "HEXISTS " REGISTRY_KEY " (fanned)"), 1);
         ck_assert_int_eq(server_command(server, "DEL " STREAM_KEY " " STREAM_KEY ":state"), 2);
     }
+    start(&second, second_kind, "");
     tell(&second, "sub work ok order.* group=orders");
     expect_once(&second, NULL, "work", 1, 3);
-    finish(&first);
     finish(&second);
     teardown();
 }
@@ -947,9 +974,9 @@ END_TEST
 START_TEST(stamps_in_a_sharded_cluster)
 {
     struct child first, second;
-    setup(_i % 2, true);
-    start(&first, first_kind, "cluster.stamp=yes");
-    start(&second, second_kind, _i / 2 ? "cluster.stamp=yes" : "");
+    setup(_i, true);
+    start(&first, first_kind, "");
+    start(&second, second_kind, variant_of(_i) ? "cluster.stamp=no" : "");
     share_partitions(&first, &second);
 
     /* A subscriber that rejects a stamp would reconnect and recover the event: prevent that. */
@@ -964,45 +991,42 @@ START_TEST(stamps_in_a_sharded_cluster)
 }
 END_TEST
 
-void add(Suite *suite, const char *name, const TTest *test, int count)
+void add(Suite *suite, const char *name, const TTest *test, int variants)
 {
     TCase *tcase = tcase_create(name);
     suite_set_timeout(tcase, 60);
-    tcase_add_loop_test(tcase, test, 0, count);
+    tcase_add_loop_test(tcase, test, 0, variants * direction_count());
     suite_add_tcase(suite, tcase);
 }
 
 /* Format 2 as 0.1.0 wrote it, and outbox files of version 1. */
-static void add_format_2_cases(Suite *suite, int direction_count)
+static void add_format_2_cases(Suite *suite)
 {
-    add(suite, "coalesced_entries", coalesced_entries, direction_count);
-    add(suite, "coalesced_backlog", coalesced_backlog, direction_count);
-    add(suite, "scheduled_events", scheduled_events, direction_count);
-    add(suite, "pattern_group_backlog", pattern_group_backlog_and_sharing, direction_count);
-    add(suite, "pattern_group_takeover", pattern_group_takeover_keeps_key_order, direction_count);
-    add(suite, "cluster_keys", cluster_keys, direction_count);
+    add(suite, "coalesced_entries", coalesced_entries, 1);
+    add(suite, "coalesced_backlog", coalesced_backlog, 1);
+    add(suite, "scheduled_events", scheduled_events, 1);
+    add(suite, "pattern_group_backlog", pattern_group_backlog_and_sharing, 1);
+    add(suite, "pattern_group_takeover", pattern_group_takeover_keeps_key_order, 1);
+    add(suite, "cluster_keys", cluster_keys, 1);
     add(suite, "outbox_file", outbox_file, sizeof outboxes / sizeof outboxes[0]);
 }
 
-/* What 0.3.0 and later releases have added to format 2. */
-static void add_newest_cases(Suite *suite)
+/* What 0.3.0 to 0.15.0 have added to format 2. */
+static void add_later_cases(Suite *suite)
 {
-    add(suite, "coalesced_jobs", coalesced_jobs, 2);
-    add(suite, "claims_by_type", claims_by_type, 4);
-    add(suite, "failure_reasons", failure_reasons, 2);
-    add(suite, "outbox_file_delays", outbox_file_delays, 2);
-    add(suite, "losses_of_a_publisher", losses_of_a_publisher, 6);
-    add(suite, "checkpoint_index", checkpoint_index, 2);
-    add(suite, "claims_by_digest", claims_by_digest, 2);
-    add(suite, "start_times", start_times, 6);
-    add(suite, "copy_ranges", copy_ranges, 4);
-    add(suite, "returned_jobs", returned_jobs, 2);
-    add(suite, "cause_ids", cause_ids, 2);
-    add(suite, "skip_requests", skip_requests, 4);
-    add(suite, "served_range_after_eviction", served_range_after_eviction, 2);
-    add(suite, "job_displaced_by_a_dead_letter", job_displaced_by_a_dead_letter, 2);
-    add(suite, "stamps_in_a_sharded_cluster", stamps_in_a_sharded_cluster, 4);
-    add(suite, "outbox_directory", outbox_directory, 2);
+    add(suite, "claims_by_type", claims_by_type, 2);
+    add(suite, "failure_reasons", failure_reasons, 1);
+    add(suite, "outbox_file_delays", outbox_file_delays, 1);
+    add(suite, "losses_of_a_publisher", losses_of_a_publisher, 3);
+    add(suite, "checkpoint_index", checkpoint_index, 1);
+    add(suite, "claims_by_digest", claims_by_digest, 1);
+    add(suite, "start_times", start_times, 3);
+    add(suite, "copy_ranges", copy_ranges, 2);
+    add(suite, "returned_jobs", returned_jobs, 1);
+    add(suite, "cause_ids", cause_ids, 1);
+    add(suite, "served_range_after_eviction", served_range_after_eviction, 1);
+    add(suite, "job_displaced_by_a_dead_letter", job_displaced_by_a_dead_letter, 1);
+    add(suite, "outbox_directory", outbox_directory, 1);
     add_history_cases(suite);
     add_lease_cases(suite);
 }
@@ -1010,19 +1034,25 @@ static void add_newest_cases(Suite *suite)
 int main(int argc, char **argv)
 {
     members_locate(argv[0]);
-    side_by_side = release_is_at_least("0.15.0");
-    int direction_count = side_by_side ? 2 : 1;
+    side_by_side = release_is_at_least("0.16.0");
 
     Suite *suite = suite_create("what a release stores");
     add_basic_cases(suite);
     if (release_is_at_least("0.1.0"))
-        add_format_2_cases(suite, direction_count);
+        add_format_2_cases(suite);
     if (release_is_at_least("0.2.0")) {
-        add(suite, "retries_dead_letters_and_ids", retries_dead_letters_and_ids, direction_count);
-        add(suite, "unsharded_cluster", unsharded_cluster, direction_count);
-        add(suite, "outbox_file_version_2", outbox_file_version_2, direction_count);
+        add(suite, "retries_dead_letters_and_ids", retries_dead_letters_and_ids, 1);
+        add(suite, "unsharded_cluster", unsharded_cluster, 1);
+        add(suite, "outbox_file_version_2", outbox_file_version_2, 1);
     }
-    if (side_by_side)
-        add_newest_cases(suite);
+    if (release_is_at_least("0.15.0"))
+        add_later_cases(suite);
+    if (release_is_at_least("0.16.0"))
+        add_group_cases(suite);
+    if (side_by_side) {
+        add(suite, "coalesced_jobs", coalesced_jobs, 1);
+        add(suite, "skip_requests", skip_requests, 2);
+        add(suite, "stamps_in_a_sharded_cluster", stamps_in_a_sharded_cluster, 2);
+    }
     return suite_run(suite, argc, argv);
 }

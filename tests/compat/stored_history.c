@@ -1,4 +1,5 @@
-/* stored_history.c - the cases of stored.c for the history's limits and summaries. */
+/* stored_history.c - the cases of stored.c for the history's limits, holds, ranges and
+ * summaries. */
 #include "compat/stored.h"
 #include "harness/bus.h"
 #include "harness/clock.h"
@@ -35,7 +36,7 @@ START_TEST(recorded_limits)
     finish(&member);
 
     for (int i = 0; i < 2; i++) {
-        start(&member, i ? second_kind : first_kind, "");
+        start(&member, i ? second_kind : other_kind, "");
         await_in_status_report("{\"history.ttl\":\"192h\",\"history.max.events\":\"2000000\","
                                "\"history.max.bytes\":\"1GiB\"}");
         finish(&member);
@@ -94,7 +95,7 @@ END_TEST
 static void publish_long_types(void)
 {
     struct child publisher;
-    start(&publisher, "today", "");
+    start(&publisher, first_kind, "");
     tell(&publisher, "publish common 1 255 0");
     for (int block = 1; block <= 3; block++) {
         for (int user = 0; user < 64; user++)
@@ -126,21 +127,21 @@ static void resume_inside_block(const char *kind)
     free(position);
 }
 
-/* The release keeps the digests that this tree has written, and removes those of trimmed events. */
+/* One version keeps the other's digests, and removes those of trimmed events. */
 START_TEST(summaries_with_digests)
 {
     struct child member;
-    setup(0, false);
+    setup(_i, false);
     publish_long_types();
-    count_reads_for_rare_events("today");
-    count_reads_for_rare_events("released");
+    count_reads_for_rare_events(first_kind);
+    count_reads_for_rare_events(second_kind);
     ck_assert(has_digests(1) && has_digests(2) && has_digests(3));
 
-    resume_inside_block("released");
+    resume_inside_block(second_kind);
     ck_assert(has_digests(2));
 
     ck_assert_int_gt(server_command(server, "XTRIM " STREAM_KEY " MAXLEN 0"), 0);
-    start(&member, "released", "");
+    start(&member, second_kind, "");
     await_count(server, "HEXISTS " STREAM_STATE " summaries", 0);
     ck_assert(!reply_has("HKEYS " STREAM_STATE, "types:"));
     finish(&member);
@@ -168,10 +169,62 @@ START_TEST(digests)
 }
 END_TEST
 
+/* After history.ttl, the events behind a checkpoint remain. One of 0.15.0 has no hold yet. A
+ * leader's hold can lag, so only the event from before the subscription must go. */
+START_TEST(unread_events)
+{
+    const char *holder = variant_of(_i) ? "leader" : "durable";
+    struct child member;
+    setup_with_clock(_i, 0);
+    start(&member, first_kind, "");
+    tell(&member, "publish old 1 1 0");
+    finish(&member);
+    start(&member, first_kind, "");
+    tell(&member, "sub work ok task %s=reports", holder);
+    tell(&member, "publish task 1 2 0");
+    await(&member, NULL, "work", 1, 2);
+    finish(&member);
+    start(&member, first_kind, "");
+    tell(&member, "publish task 3 5 0");
+    finish(&member);
+
+    clock_server_set(server, 3 * HOUR_MS / 1000);
+    start(&member, second_kind, "");
+    for (struct wait w = wait_for(FAST_MS); server_command(server, "XLEN " STREAM_KEY) == 6;)
+        ck_assert_msg(wait_more(&w), "the history is not trimmed");
+    tell(&member, "sub work ok task %s=reports", holder);
+    expect_in_order(&member, "work", 3, 5);
+    finish(&member);
+    teardown();
+}
+END_TEST
+
+/* Each version publishes more than a range, and the second catches up through all events. */
+START_TEST(ranges)
+{
+    struct child member;
+    setup(_i, false);
+    for (int n = 0; n < 2000; n += 1000) {
+        start(&member, n ? second_kind : first_kind, "");
+        tell(&member, "publish task.%058d %d %d 0", 0, n + 1, n + 1000);
+        finish(&member);
+    }
+    ck_assert_int_eq(server_command(server, "HEXISTS " STREAM_STATE " ranges"), 1);
+
+    start(&member, second_kind, "");
+    tell(&member, "sub all ok task.* from=all");
+    expect_in_order(&member, "all", 1, 2000);
+    finish(&member);
+    teardown();
+}
+END_TEST
+
 void add_history_cases(Suite *suite)
 {
-    add(suite, "recorded_limits", recorded_limits, 2);
-    add(suite, "summaries", summaries, 2);
+    add(suite, "recorded_limits", recorded_limits, 1);
+    add(suite, "summaries", summaries, 1);
     add(suite, "summaries_with_digests", summaries_with_digests, 1);
-    add(suite, "digests", digests, 2);
+    add(suite, "digests", digests, 1);
+    add(suite, "unread_events", unread_events, 2);
+    add(suite, "ranges", ranges, 1);
 }

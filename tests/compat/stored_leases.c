@@ -1,5 +1,5 @@
 /* stored_leases.c - the cases of stored.c for what the leases of durable subscriptions and leaders
- * record: crashes, moves, releases and the times of polls. */
+ * record: crashes, moves, releases, the times of polls and the service. */
 #include "compat/stored.h"
 #include "harness/soon.h"
 #include "harness/until.h"
@@ -52,9 +52,9 @@ static bool has_crashes(const char *holder)
 /* Each version counts one of two crashes. A graceful end removes the count. */
 START_TEST(crash_counts)
 {
-    const char *holder = holders[_i / 2];
+    const char *holder = holders[variant_of(_i)];
     struct child member, admin;
-    setup(_i % 2, false);
+    setup(_i, false);
     save_checkpoint(holder);
     for (int i = 0; i < 2; i++) {
         get_stuck_at_event_2(&member, first_kind, holder);
@@ -63,7 +63,7 @@ START_TEST(crash_counts)
     ck_assert(has_crashes(holder));
 
     get_stuck_at_event_2(&member, second_kind, holder);
-    start(&admin, first_kind, "");
+    start(&admin, other_kind, "");
     ck_assert_msg(strstr(tell(&admin, "durables"), "\"crashes\":2"), "%s", admin.line);
     child_kill(&member);
     finish(&admin);
@@ -82,10 +82,10 @@ END_TEST
 START_TEST(moved_checkpoints)
 {
     static const char label[] = "\"position\":\"";
-    const char *holder = holders[_i / 2];
+    const char *holder = holders[variant_of(_i)];
     struct child member;
     char position[64];
-    setup(_i % 2, false);
+    setup(_i, false);
     save_checkpoint(holder);
     get_stuck_at_event_2(&member, first_kind, holder);
     child_kill(&member);
@@ -159,15 +159,34 @@ START_TEST(poll_times)
     setup(_i, false);
     long long begun_us = lead_with_polls(first_kind, 1);
     ck_assert_int_eq(lead_with_polls(second_kind, 2), begun_us);
-    ck_assert_int_eq(lead_with_polls(first_kind, 3), begun_us);
+    ck_assert_int_eq(lead_with_polls(other_kind, 3), begun_us);
+    teardown();
+}
+END_TEST
+
+/* Another service with an unrelated pattern is refused the name. */
+START_TEST(recorded_service)
+{
+    struct child member;
+    setup(_i, false);
+    save_checkpoint("durable");
+    start(&member, second_kind, "bus.name=copy");
+    fprintf(member.to, "sub work ok mail durable=reports\n");
+    fflush(member.to);
+    const char *answer = child_line(&member);
+    ck_assert_msg(answer && !strncmp(answer, "error", 5) && strstr(answer, "member"), "%s", answer);
+    finish(&member);
     teardown();
 }
 END_TEST
 
 void add_lease_cases(Suite *suite)
 {
-    add(suite, "crash_counts", crash_counts, 4);
-    add(suite, "moved_checkpoints", moved_checkpoints, 4);
-    add(suite, "released_leases", released_leases, 2);
-    add(suite, "poll_times", poll_times, 2);
+    add(suite, "crash_counts", crash_counts, 2);
+    add(suite, "moved_checkpoints", moved_checkpoints, 2);
+    add(suite, "poll_times", poll_times, 1);
+    if (release_is_at_least("0.16.0"))
+        add(suite, "recorded_service", recorded_service, 1);
+    if (side_by_side)
+        add(suite, "released_leases", released_leases, 1);
 }

@@ -22,7 +22,7 @@ export PKG_CONFIG_PATH=$work LD_LIBRARY_PATH=$B EVBUS_LIBRARY=$B/libevbus.so.0
 #   failure  matches the line that reports a failed test, and captures the name
 #   end      matches a line that only a complete run prints
 #   run      runs the tests in the package
-#   run_one  then runs one test again; takes its name and the settings that are in the environment
+#   run_one  then runs one test again; takes its name, and has the settings in the environment
 #   singles  optional: a glob of the test files on which no other depends
 # What compares a package with the sources and version of its own tree, or imports Node's private modules, is left out.
 singles=
@@ -38,10 +38,7 @@ go)
     tests='*_test.go' failure='^--- FAIL: ([^ ]+).*' end='^(PASS|FAIL)$'
     GOCACHE=$(go env GOCACHE) # the README's program runs in another home
     export GOCACHE GOFLAGS='' GOPROXY=off
-    run() {
-        [ "$kind" = binding ] || sed -i '/loggedWarnings.Range/,/})/d' export_test.go
-        go test -c -o test . && ./test
-    }
+    run() { go test -c -o test . && ./test; }
     run_one() { ./test -test.run "^$1\$"; }
     ;;
 lua)
@@ -55,23 +52,17 @@ node)
     last_test="import { test as last } from 'node:test';
         last('the process ends', () => void globalThis.setTimeout(process.exit, 3000).unref());"
     run() { # the timeout also applies to each file as a whole
-        # Without its upgrade step, this group runs an earlier test's event, and its test fails at random.
-        sed -i "/^for (const options/s/group: 'workers'/&, from: 'now'/" test/signals.test.js || return
-        sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d; /(toValue(/d" \
+        sed -i "s/^test('version, functions/test.skip('version, functions/; /native\.js';$/d" \
             test/local.test.js && remove_unchanged && echo "$last_test" | tee -a test/*.test.js >/dev/null &&
             echo '{"type": "module"}' >test/package.json &&
             npm install --no-save --no-package-lock --no-audit --no-fund --loglevel=error &&
             node --test --test-reporter=tap --test-timeout=120000 test/*.test.js
     }
     run_one() {
-        local file setting
+        local file
         file=$(grep -F -A4 -- " - $1" "$work/log" | grep -om1 'test/[^:]*\.test\.js')
-        cp "$file" test/step.js || return
-        for setting in $2; do # a bus with settings ignores the environment
-            sed -i "s/new Bus({/& '${setting%%=*}': '${setting#*=}',/" test/step.js
-        done
         node --test --test-reporter=tap --test-timeout=120000 --test-name-pattern='^the process ends$' \
-            --test-name-pattern="^$(printf %s "$1" | sed 's/[][().*+?^$|{}\\]/\\&/g')\$" test/step.js
+            --test-name-pattern="^$(printf %s "$1" | sed 's/[][().*+?^$|{}\\]/\\&/g')\$" "$file"
     }
     ;;
 python)
@@ -79,8 +70,7 @@ python)
     export PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1
     run() {
         rm tests/test_header.py && sed -i 's/def test_every_option_of_the_library_is_a_keyword/def left_out/' tests/*.py &&
-            sed -i 's/_arguments._warned/getattr(_arguments, "_warned", {})/; s/_checks_left", 100/&, create=True/' \
-                tests/test_arguments.py && remove_unchanged && PYTHONPATH=$PWD python3 -m unittest discover -s tests
+            remove_unchanged && PYTHONPATH=$PWD python3 -m unittest discover -s tests
     }
     run_one() { PYTHONPATH=$PWD python3 -m unittest discover -s tests -k "*.$1"; }
     ;;
@@ -153,7 +143,7 @@ passes_with() { # passes_with NAME SETTINGS
         key=${setting%%=*} key=${key^^}
         variables+=("EVBUS_${key//./_}=${setting#*=}")
     done
-    (cd "$package" && export "${variables[@]}" && run_one "$1" "$2") >"$work/step.log" 2>&1 </dev/null &&
+    (cd "$package" && export "${variables[@]}" && run_one "$1") >"$work/step.log" 2>&1 </dev/null &&
         grep -qE "$end" "$work/step.log" && return
     cat "$work/step.log"
     return 1
