@@ -5,7 +5,7 @@
  *
  * The name is the member `sig`. It follows the sequence number; in a bundle (bundle.h) it is in the
  * first event's object, after any correlation id. The history stores the same text, so a script
- * builds only one string for each event. 0.15.0 ignores this key, and accepts it in these places.
+ * builds only one string for each event.
  */
 #ifndef EVB_SYSTEM_H
 #define EVB_SYSTEM_H

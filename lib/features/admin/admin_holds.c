@@ -11,7 +11,7 @@
 #include "features/admin/admin.h"
 #include "features/lease/hold.h"
 
-enum { PAUSE_MS = 10000 }; /* between imports: a running holder of 0.15.0 stays unreported */
+enum { PAUSE_MS = 10000 }; /* between imports, which can fail */
 enum stage { FIND, READ, SAVE };
 
 struct imports {     /* of a bus */

@@ -19,7 +19,7 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
     return 0;
 }
 
-/* A stored event, as 0.15.0 publishes it. */
+/* A stored event without `sig`. */
 static void publish_foreign(struct server *server, int number)
 {
     char text[200];

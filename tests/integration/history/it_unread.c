@@ -254,7 +254,7 @@ static void store_history(struct server *on, const char *tag, char checkpoint[64
     snprintf(checkpoint, 64, "%lld-2%s", ms, released[row].epoch);
 }
 
-START_TEST(checkpoint_of_the_last_release_counts)
+START_TEST(checkpoint_without_a_hold_counts)
 {
     char checkpoint[64];
     store_history(server, "0", checkpoint, _i);
@@ -267,25 +267,16 @@ START_TEST(checkpoint_of_the_last_release_counts)
 }
 END_TEST
 
-/* It saves no holds, and may be killed without a further change to the index. */
-START_TEST(holder_of_the_last_release_is_imported_once_it_has_ended)
+/* A holder that was killed has left its lease. */
+START_TEST(checkpoint_is_imported_before_its_lease_ends)
 {
     char checkpoint[64];
     store_history(server, "0", checkpoint, 0);
-    store_checkpoint(server, "0", "leader", "place:order", checkpoint, 0); /* is imported first */
     store_checkpoint(server, "0", "durable", "place", checkpoint, 0);
     server_command(server, "HSET evbus:durable:{0}:totals owner old until %lld", now_ms() + DAY_MS);
     evbus *bus = SERVICE("redis.ping.interval", "50ms", NULL);
-    EXPECT_SOON(server_command(server, "HEXISTS " STREAM_STATE " %s", "hold leader totals\norder"));
-    must_close(SERVICE(NULL));
-    must_close(bus);
-    ck_assert_int_eq(server_command(server, "HEXISTS " STREAM_STATE " %s", "hold durable totals"),
-                     0);
-    ck_assert_int_eq(server_command(server, "XLEN " STREAM_KEY), 5);
-
-    server_command(server, "HSET evbus:durable:{0}:totals until 1");
-    bus = SERVICE("redis.ping.interval", "50ms", NULL);
-    EXPECT_SOON(server_command(server, "XLEN " STREAM_KEY) == 3);
+    EXPECT_SOON(server_command(server, "XLEN " STREAM_KEY) < 5);
+    ck_assert_int_eq(server_command(server, "XLEN " STREAM_KEY), 3);
     must_close(bus);
 }
 END_TEST
@@ -378,9 +369,9 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, spared_events_yield_to_other_data, 60);
     suite_add(suite, NULL, spared_events_yield_to_a_burst, 60);
     suite_add(suite, NULL, user_without_info_spares_8_mib, 60);
-    suite_add_loop(suite, NULL, checkpoint_of_the_last_release_counts, 60,
+    suite_add_loop(suite, NULL, checkpoint_without_a_hold_counts, 60,
                    sizeof released / sizeof *released);
-    suite_add(suite, NULL, holder_of_the_last_release_is_imported_once_it_has_ended, 60);
+    suite_add(suite, NULL, checkpoint_is_imported_before_its_lease_ends, 60);
     suite_add(suite, NULL, user_without_the_index_keeps_the_history, 60);
     suite_add(suite, NULL, all_checkpoints_of_a_large_index_are_imported, 60);
     return suite_run(suite, argc, argv);

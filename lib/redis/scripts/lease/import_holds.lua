@@ -5,7 +5,7 @@
 -- ARGV   to find, a cursor; to read, the key's value in the index, and how many of its holds the caller has saved
 -- reply  to find, the result of unreported.lua. To read, {the hold's name, position, time unused (ms), pattern or ""},
 --        or 1 if the key has no more holds, and is now marked as reported.
---        {}: there is no such key, or a process of 0.15.0 holds its lease, so that all events are spared anyway
+--        {}: there is no such key
 
 --@include includes/now.lua
 --@include includes/oom.lua
@@ -18,7 +18,6 @@ local known, refusal = read_fields(key)
 if not known then return refusal end
 local entry, saved = ARGV[1], tonumber(ARGV[2])
 local is_changed = string.sub(entry, 1, 1) == '2'
-if not is_changed and known.owner and (tonumber(known['until'] or '') or 0) > now then return {} end
 
 local fields = {}
 for field, checkpoint in pairs(known) do

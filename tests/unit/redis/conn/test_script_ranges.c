@@ -54,7 +54,7 @@ START_TEST(ranges_adjoin_and_bound_their_entries)
 }
 END_TEST
 
-/* A publisher of 0.15.0 leaves the field `ranges` alone. With a small limit, it also ends parts. */
+/* The entries of 0.15.0 have no ranges. With a small limit, it has also ended parts. */
 START_TEST(an_older_publisher_hides_no_bytes)
 {
     append(10, "268435456");

@@ -1,8 +1,8 @@
 -- The part of append_registry.lua for a new group of an exact type that is still copying its earlier jobs
 -- (backfill.lua). A stored event extends that copy instead of entering the group, and so keeps its place behind them.
 --
--- That ends once the group has got a stored event directly, because the copy would repeat it. A publisher of 0.15.0
--- causes this, and so does a backlog limit, which counts only what the group has.
+-- That ends once the group has got a stored event directly, because the copy would repeat it. A backlog limit causes
+-- this, because it counts only what the group has.
 --
 -- holder(field, copy): takes the name and the value of the registry's field. Returns nil, or a function that extends
 -- the copy to a position and returns whether it could.

@@ -1,5 +1,5 @@
 -- The step of append_publish.lua that repeats a message on the channel for pattern subscriptions. It runs in place.
--- 0.15.0 accepts no further member there, so the master's id follows the name of the system (event/system.h).
+-- There, the master's id follows the name of the system (event/system.h).
 --
 --@reads call, channel, event, master_id, pattern_channel, size, stores
 --@assigns result

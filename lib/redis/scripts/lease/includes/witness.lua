@@ -5,8 +5,8 @@
 -- add_witness(key, checkpoint, listed_ms, policy): `policy` is the result of eviction.lua. Where that rules eviction
 -- out, the key gets no field.
 -- add_to_index(key, listed_ms, is_changed): adds the field "index KEY" under any policy, so that listings need no SCAN.
--- Its TIME says whether the key's checkpoints have holds (holds.lua): 1 if so, 0 if a process of 0.15.0 has used the
--- key last, and 2 if they are to be imported although it has not. `is_changed`: a checkpoint differs from its hold.
+-- Its TIME says whether the key's checkpoints have holds (holds.lua): 1 if so, 0 if 0.15.0 or an earlier release has
+-- left the key, and 2 if it was changed or used since. `is_changed`: a checkpoint differs from its hold.
 -- missing_checkpoint(key): what to reply for a checkpoint that does not exist: "evicted:TIME", or "" for a new name.
 --
 -- `witnesses` is the hash's key, or nil if the user may not access it.
