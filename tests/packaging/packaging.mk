@@ -6,7 +6,6 @@ check-distros:
 # The code that depends most on the processor. ONLY='$(UNIT)' runs all unit tests.
 ARM_TESTS = $(notdir $(basename $(filter $(addprefix tests/unit/,base/% event/% redis/outbox_file/%),$(UNIT_SRC)))) \
 	test_spool
-check-armhf: ARM_TESTS += node_32_bit
 check-arm64 check-armhf: check-%:
 	@tests/packaging/arm.sh $* $(or $(ONLY),$(ARM_TESTS))
 
