@@ -1,7 +1,8 @@
 """Packs the folder for pip, as PEP 517 and PEP 660 describe it. pyproject.toml has the metadata.
 
 In a checkout of libevbus, the C library is compiled and goes into the wheel. If that is not possible, or with
-`pip install --config-settings library=installed`, the package uses the installed library.
+`pip install --config-settings library=installed`, the package uses the installed library. A compiler that is too old
+is an error.
 
 `make wheel` and `make portable-packages` run this file:
 
@@ -17,6 +18,7 @@ import hashlib
 import io
 import os
 import re
+import shlex
 import stat
 import subprocess
 import sys
@@ -118,6 +120,23 @@ def _make(build: str, *variables: str) -> None:
         raise NotBuilt("make failed:\n" + "\n".join(problem.stderr.splitlines()[-10:])) from None
 
 
+def _refuse_old_compiler() -> None:
+    compiler = os.environ.get("CC")
+    if not compiler:
+        found = subprocess.run(["sh", TOP / "pkgconfig/compiler.sh"], capture_output=True, text=True)
+        compiler = found.stdout.strip() or "cc"
+    try:
+        subprocess.run([*shlex.split(compiler), "-E", TOP / "pkgconfig/compiler.c"], check=True, capture_output=True)
+    except OSError:
+        return  # make reports that there is no compiler
+    except subprocess.CalledProcessError:
+        raise SystemExit(
+            f'evbus: libevbus is written in C23 and needs GCC 16 or Clang 22, or later; "{compiler}" is older.\n'
+            'Set CC to such a compiler, or run "make deps-build" in the checkout to install one and leave CC unset.\n'
+            "To use an installed libevbus instead, pass --config-settings library=installed to pip."
+        ) from None
+
+
 def _compile(build: str) -> str:
     """Builds the library in the folder `build`, and returns where its dependencies come from."""
     if not PLATFORM.startswith("linux"):
@@ -128,6 +147,7 @@ def _compile(build: str) -> str:
             "glibc 2.34. To install one for another machine, such as AWS Lambda, select the platform "
             "manylinux_2_34_x86_64 or manylinux_2_34_aarch64."
         )
+    _refuse_old_compiler()
     try:
         _make(build)
         return "with hiredis and libevent"
