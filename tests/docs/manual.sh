@@ -304,7 +304,7 @@ try() { # try PAGE: what is wrong with its programs, to FOLDER/wrong
         for program in "$folder"/[0-9]; do
             [ -s "$program/2" ] || echo 'it does not say what its program prints'
             lengthen_timeouts "$program/1.c"
-            "${compile[@]}" -std=c11 -pthread -Wall -Wextra -Werror -Iinclude -o "$program/program" \
+            "${compile[@]}" -std=c23 -pthread -Wall -Wextra -Werror -Iinclude -o "$program/program" \
                 "$program/1.c" "${link[@]}" || continue
             case $1 in
             *.md) ;; # recipes.sh supplies their input
@@ -328,7 +328,7 @@ metrics_agree() {
     printf '%s\n' '#include <evbus.h>' '#include <stdio.h>' 'int main(void) {' \
         'char *text = evbus_metrics_text(evbus_default());' 'int rc = text ? puts(text) : -1;' \
         'evbus_string_free(text);' 'return rc < 0; }' >"$tmp/metrics.c"
-    "${compile[@]}" -std=c11 -pthread -Iinclude -o "$tmp/metrics" "$tmp/metrics.c" "${link[@]}" &&
+    "${compile[@]}" -std=c23 -pthread -Iinclude -o "$tmp/metrics" "$tmp/metrics.c" "${link[@]}" &&
         "$tmp/metrics" >"$tmp/metrics.txt" &&
         awk '/^\.Ss/ { on = $2 == "Metrics" }
             on && sub(/^\.It Li /, "") { sub(/ (Ns )?Brq.*/, ""); gsub(/ , /, "\n"); print }' man/evbus_metrics_text.3 |

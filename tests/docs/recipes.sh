@@ -252,7 +252,7 @@ all_handled() { ! grep -vxFf <(cut -d ' ' -f 4 "$work/reports") <<<"$1"; } # all
 check 'the index lists every recipe' index_is_complete
 for name in "${!headings[@]}"; do
     check "$name compiles" build "$name" "${headings[$name]}" "$impatient; $line_buffered; ${edits[$name]-}" \
-        -std=c11 -include "$work/pace.h"
+        -std=c23 -include "$work/pace.h"
     start_early "$name" "$work/$name" "$work/early.db" tea rice
 done
 start_early failover "$B/failover" 100000
