@@ -1,11 +1,10 @@
 # What can be tested of other systems on Linux. `make PORTABLE=1 check` runs their code; see pkgconfig/platform.mk.
 CROSS_TARGETS := aarch64-macos x86_64-freebsd
-ZIG_VERSION := 0.15.2
-# ZIG=PATH uses an installed zig, 0.15 or later, instead of downloading one.
+# ZIG=PATH uses an installed zig, 0.15 or later, instead of downloading the newest of conda-forge.
 ZIG ?= $(B)/zig/tree/bin/zig
 
 $(B)/zig/tree/bin/zig:
-	$(call say,GET,zig)tests/harness/fetch_conda.sh $(B)/zig zig=$(ZIG_VERSION) || \
+	$(call say,GET,zig)tests/harness/fetch_conda.sh $(B)/zig 'zig>=0.15' || \
 		{ echo 'ZIG=PATH uses an installed zig.' >&2; exit 1; }
 
 # Compiles and links everything but the tests, with warnings as errors. Nothing is run.
