@@ -579,7 +579,7 @@ TEST_CASE("a delay beyond the library's range is refused")
 TEST_CASE("a deadline that has passed times out")
 {
     evbus::bus bus(evbus::settings{{"bus.mode", "local-only"}});
-    evbus::queue queue(bus);
+    const evbus::queue queue(bus);
     const auto subscription = queue.subscribe("a");
     for (const auto left : {-1ms, -250ms}) {
         CHECK(!queue.next(left));
