@@ -23,7 +23,7 @@ jobs:
           - check check-realtime check-compat check-llhttp
           - style builds lint check-san check-jitter check-chaos
           - check-all
-    # The instruction counts of `make bench-check` are those of Debian 12's compiler. Some tests create namespaces and
+    # The instruction counts of `make bench-check` are those of Debian 12's C library. Some tests create namespaces and
     # chroots, and orphaned servers need an init process.
     container:
       image: debian:12
@@ -31,10 +31,11 @@ jobs:
     steps:
       - name: Install git and make
         run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the compatibility tests build earlier releases
           persist-credentials: false
+      - uses: ./.github/actions/toolchain
       - name: Run the tests
         env:
           STAGES: ${{ matrix.stages }}
@@ -46,7 +47,7 @@ jobs:
     runs-on: macos-latest
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Install GNU make 4

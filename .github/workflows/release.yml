@@ -23,14 +23,11 @@ jobs:
     steps:
       - name: Install git and make
         run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the compatibility tests build earlier releases
           persist-credentials: false
-      - name: Install micromamba, for the servers, libraries and tools that Debian lacks
-        uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
+      - uses: ./.github/actions/toolchain
       - name: Run the release checks
         env:
           STAGES: ${{ inputs.stages }}
