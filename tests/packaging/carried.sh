@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # carried.sh [all]: the packages of `make wheel` and `make npm`, and pip's build from a git URL. The programs of the
 # READMEs run in a chroot that has only the interpreters and OpenSSL; with all, also in a minimal Debian, where pip and
-# npm install the packages. The chroots need root. Called by `make check-carried`, which sets B and VERSION.
+# npm install the packages. The chroots need root, and the Debian also micromamba. Called by `make check-carried`, which sets B and VERSION.
 set -uo pipefail
 . tests/packaging/carried/setup.sh
 
@@ -78,7 +78,8 @@ builds_without_a_compiler() {
         diff /dev/null <(git -C "$work/git" status --short --ignored)
 }
 
-# The interpreters, Python's standard library, OpenSSL, and the shared libraries that these need.
+# The interpreters, Python's standard library, OpenSSL, and the shared libraries that these need. The loader's cache
+# finds those outside Debian's folders, such as the libstdc++ of an added GCC.
 assemble_root() {
     local root=$work/root python standard node files
     python=$(python3 -c 'import os, sys; print(os.path.realpath(sys.executable))') &&
@@ -87,7 +88,7 @@ assemble_root() {
         "$(pkg-config --variable=libdir libssl)/libssl.so.3" 2>/dev/null | grep -oE '/[^ :]+' | grep -v "^$app" | sort -u)
     mkdir -p "$root"/{proc,sys,dev/shm,dev/pts,usr/bin,tmp} && cp -a /dev/null /dev/urandom "$root/dev" &&
         tar -chf - --hard-dereference --exclude={site-packages,test,__pycache__,'*.a'} "${files[@]}" "$standard" \
-            /usr/share/node[j]s/{cjs-module-lexer,undici,acorn,acorn-walk,minimatch} --ignore-failed-read 2>/dev/null |
+            /etc/ld.so.cache --ignore-failed-read 2>/dev/null |
         tar -C "$root" -xf - && cp -r "$app" "$root/app" && ln -s "$python" "$root/usr/bin/python" || return
     [ -e "$root/usr/bin/node" ] || ln -s "$node" "$root/usr/bin/node"
 }
@@ -108,7 +109,7 @@ run_in_debian() {
     chroot_create "$codename" "$root" && mkdir "$root/app" && cp "$wheel" "$tarball" "$app"/hello.* "$root/app" &&
         chroot_run "$root" sh -ec '
             apt-get -q update
-            apt-get -qy install --no-install-recommends python3-venv nodejs npm' &&
+            apt-get -qy install --no-install-recommends python3-venv' && chroot_add_node "$root" &&
         chroot_keep_packages "$codename" "$root" &&
         install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-certificates.crt" &&
         chroot_run "$root" env --chdir=/app npm_config_registry="$(npm config get registry)" sh -ec '

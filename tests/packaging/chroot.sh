@@ -87,6 +87,11 @@ chroot_keep_packages() { # chroot_keep_packages CODENAME ROOT: the next chroot n
     find "$2/var/cache/apt/archives" -maxdepth 1 -name '*.deb' -exec cp -u -t "$chroot_cache/$1/debs" {} +
 }
 
+# Debian has no Node.js 26. conda-forge's finds its libraries by relative paths.
+chroot_add_node() { # chroot_add_node ROOT
+    tests/harness/fetch_conda.sh "$1/opt/node" nodejs=26 && ln -s /opt/node/tree/bin/{node,npm} "$1/usr/bin"
+}
+
 # chroot_run ROOT COMMAND...: as root, with a clean environment. Whatever the command leaves running ends with it.
 # The shell stays as process 1, to reap orphans.
 chroot_run() {

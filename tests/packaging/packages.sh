@@ -6,6 +6,7 @@
 set -u
 B=$(realpath "${B:-build}")
 . tests/harness/check.sh
+. tests/packaging/chroot.sh
 unset MAKEFLAGS MFLAGS MAKELEVEL MAKEOVERRIDES
 tmp=$(mktemp -d) || exit 1
 trap 'rm -rf "$tmp"' EXIT
@@ -68,13 +69,19 @@ examples_compile() { # examples_compile ROOT
     with_unpacked "$1" PKG_CONFIG_PATH="$path" tests/packaging/packages/examples.sh "$1"/usr/share/doc/libevbus-dev*/examples
 }
 
-abicheck_says() { # abicheck_says TEXT EDIT: of a library whose version script was edited by sed
+abicheck_says() { # abicheck_says TEXT EDIT [LINK_ARGUMENT...]: of a library whose version script was edited by sed
     sed "$2" lib/libevbus.map >"$tmp/map"
     # shellcheck disable=SC2046
-    ${CC:-cc} -shared -Wl,--version-script="$tmp/map" -o "$tmp/edited.so" -Wl,--whole-archive "$B/libevbus.a" \
+    ${CC:-cc} -shared -Wl,--version-script="$tmp/map" -o "$tmp/edited.so" "${@:3}" -Wl,--whole-archive "$B/libevbus.a" \
         -Wl,--no-whole-archive $(pkg-config --libs hiredis libevent openssl) || return
     make -s abicheck B="$B" ABI_OF="$tmp/edited.so" >"$tmp/abi" 2>&1 && return 1
     grep -F "$1" "$tmp/abi"
+}
+
+# The linker takes the first of two definitions.
+abicheck_reports_signature() {
+    echo 'int evbus_version_number(int added) { return added; }' | ${CC:-cc} -g -fPIC -c -o "$tmp/changed.o" -x c - &&
+        abicheck_says "parameter 1 of type 'int' was added" '' "$tmp/changed.o" -Wl,--allow-multiple-definition
 }
 
 versioned_library() { # versioned_library NAME SCRIPT: with the functions one() and two()
@@ -122,9 +129,9 @@ works_installed() {
             ./quickstart.sh README.md'
 }
 
-speaks_languages() { # with what Debian has for them
+speaks_languages() { # with what Debian has for them, and Node.js 26
     in_new_system apt-get -qy install --no-install-recommends g++ ca-certificates cargo git golang-go luajit luarocks \
-        lua-cjson nodejs npm python3-venv &&
+        lua-cjson python3-venv && chroot_add_node "$tmp/chroot" &&
         cp -r --parents examples/{cpp,go,lua,node,python,rust} tests/harness/readme.sh "$tmp/chroot/packages" &&
         cp /etc/ssl/certs/ca-certificates.crt "$tmp/chroot/etc/ssl/certs/" &&
         in_new_system sh -c 'cd /packages && tests/harness/readme.sh cpp go lua node python rust'
@@ -141,6 +148,7 @@ for format in deb rpm; do
 done
 check 'lintian finds no errors' lintian --allow-root --fail-on error "$built"/deb/*.changes
 check 'make abicheck reports a removed function' abicheck_says 'int evbus_version_number()' '/evbus_version_number;/d'
+check 'and a changed signature' abicheck_reports_signature
 check 'a released symbol version neither gains nor loses a function' released_versions_are_closed
 if [ "${1-}" = all ]; then
     check 'the same again, built elsewhere' same_again
