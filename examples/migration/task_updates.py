@@ -33,5 +33,5 @@ if sys.argv[1:] == ["worker"]:
     publish_task_update(7, {"status": "in_progress", "progress": 50})
     bus.close()
 else:
-    bus.subscribe("task_updates", on_task_update)
+    bus.subscribe("task_updates", on_task_update, full="drop-oldest")  # a slow client fails no publish call
     bus.run()  # until SIGTERM
