@@ -42,14 +42,19 @@ static struct evb_text of_request_type(const evbus_event *event)
     return event->exchange ? event->type : of_all(event);
 }
 
+/* A request would otherwise wait behind its cause, whose handler may be waiting for the reply. */
+static struct evb_text of_correlation(const evbus_event *event)
+{
+    return event->exchange && event->has_cause ? evb_event_id(event) : evb_event_correlation(event);
+}
+
 static const char attr_prefix[] = "attr:";
 
 static const struct {
     const char *name;
     struct evb_text (*key_of)(const evbus_event *event);
 } keys[] = {
-    {"type", of_type},     {"correlation", evb_event_correlation},
-    {"source", of_source}, {"all", of_all},
+    {"type", of_type}, {"correlation", of_correlation}, {"source", of_source}, {"all", of_all},
     {"none", NULL},
 };
 

@@ -546,6 +546,37 @@ START_TEST(freed_in_the_middle)
 }
 END_TEST
 
+/* Each request makes the next one, down to the number 0. */
+static int ask_itself(evbus_sub *, evbus_event *event, void *bus)
+{
+    long number = strtol(evbus_event_data(event, NULL), NULL, 10);
+    if (number > 0) {
+        struct asked asked = {0};
+        ask(bus, number - 1, NULL, &asked);
+        expect_end(&asked, 0);
+        ck_assert_str_eq(asked.correlation, evbus_event_correlation(event));
+    }
+    evbus_event *reply = event_of("answer", number);
+    ck_assert_int_ge(evbus_reply(bus, event, reply), 0);
+    evbus_event_unref(reply);
+    return 0;
+}
+
+/* With redis-only, the requests arrive as those of another process do. */
+START_TEST(handler_gets_a_reply_from_its_own_subscription)
+{
+    struct asked asked = {0};
+    struct server *server = server_start(NULL);
+    evbus *bus = server_bus(server, "workers", "3", "bus.mode", _i ? "redis-only" : "hybrid", NULL);
+    evbus_sub *sub = bus_subscribe(bus, "ask", "deliver=workers key=correlation", ask_itself, bus);
+    ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
+    ask(bus, 2, NULL, &asked);
+    expect_end(&asked, 0);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("request");
@@ -557,6 +588,7 @@ int main(int argc, char **argv)
     suite_add(suite, "while_redis_is_away", while_redis_is_away, 40);
     suite_add(suite, "redis_only", redis_only, 40);
     suite_add(suite, "two_buses", two_buses, 40);
+    suite_add_loop(suite, "own", handler_gets_a_reply_from_its_own_subscription, 120, 2);
     suite_add(suite, "python_asks_and_answers", python_asks_and_answers, 40);
     suite_add(suite, "in_a_child", in_a_child, 40);
     suite_add(suite, "closed_in_the_middle", closed_in_the_middle, 90);
