@@ -20,7 +20,7 @@ static struct evb_load handler_load(evbus_sub *sub)
     const struct evb_lanes *lanes = sub->lanes;
     struct evb_load load = {.is_running = evb_hazard_held(sub)};
     pthread_mutex_lock(&sub->lock);
-    load.backlog = evb_sub_fill(sub).events - sub->extra->held_events;
+    load.backlog = evb_sub_fill(sub).events - (sub->hold ? evb_sub_unclaimed(sub) : 0);
     if (lanes)
         load.is_running = lanes->helpers > 0;
     load.is_saturated = lanes ? lanes->helpers >= lanes->width : load.is_running;

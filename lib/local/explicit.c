@@ -409,6 +409,9 @@ void evb_explicit_clear(evbus_sub *sub)
         evbus_event_unref(item->event);
         evb_lanes_done(sub->lanes, item);
     }
+    for (struct evb_fifo_item reserved; evb_excess_pop(&sub->excess, &reserved); count++)
+        evbus_event_unref(reserved.event);
+    evb_sub_mark_full(sub);
     pthread_mutex_unlock(&sub->lock);
     bool unsubscribed = atomic_load(&sub->discards);
     if (sub->source != EVB_SOURCE_BUS || (!unsubscribed && !atomic_load(&flights->closing)))

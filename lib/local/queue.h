@@ -75,8 +75,9 @@ struct evbus_queue {
 
     int64_t discarded; /* events of ended subscriptions that a pull has dropped and not reported */
     struct evb_slow *slow;       /* owned, under lock; NULL: it has never dropped */
-    bool is_full;                /* see evb_fill_mark() */
-    struct evb_pace pace;        /* needs no lock */
+    struct evb_excess excess;    /* has events only while `fifo` has */
+    int64_t lost;                /* of these, for lack of memory; not reported yet */
+    bool is_refilled;            /* `fifo` was half empty, so roomy() is due */
     bool starved;                /* a subscription waits for room */
     void (*roomy)(void *keeper); /* fixed after init: there is some; no lock is held */
 
@@ -103,8 +104,6 @@ evbus_queue *evb_queue_new(int64_t max_events, int64_t max_bytes, int full);
 /* Before it gets a subscription whose events would be dropped. Any thread. */
 void evb_queue_allow_bursts(evbus_queue *queue);
 struct evb_limits evb_queue_limits(evbus_queue *queue); /* the current ones */
-bool evb_queue_is_full(evbus_queue *queue);  /* as evb_sub_mark_full(), without the lock */
-int64_t evb_queue_taken(evbus_queue *queue); /* events that consumers have taken so far */
 void evb_queue_ref(evbus_queue *queue);
 void evb_queue_drop(evbus_queue *queue); /* closes its descriptors; in a forked child that is all */
 void evb_queue_unref(evbus_queue *queue);
@@ -155,6 +154,9 @@ void evb_queue_signal(evbus_queue *queue);   /* makes the descriptor readable; l
 void evb_queue_unsignal(evbus_queue *queue); /* lock held */
 void evb_queue_tell_edge(evbus_queue *queue);
 void evb_queue_drop_item(evbus_queue *queue, struct evb_fifo_item *item); /* lock held */
+void evb_queue_refill(evbus_queue *queue);     /* after events have left `fifo`; lock held */
+bool evb_queue_take_roomy(evbus_queue *queue); /* the caller must call roomy(); lock held */
+bool evb_queue_mark_full(evbus_queue *queue);  /* as evb_sub_mark_full() */
 
 static inline struct evb_pending_list evb_queue_pending(evbus_queue *queue)
 {
@@ -167,10 +169,22 @@ static inline bool evb_queue_is_empty(const evbus_queue *queue)
            !queue->parking.resumes;
 }
 
-static inline struct evb_fill evb_queue_fill(const evbus_queue *queue)
+/* These three are as for a subscription. */
+static inline struct evb_fill evb_queue_own_fill(const evbus_queue *queue)
 {
     const struct evb_fifo *fifo = &queue->fifo;
     return (struct evb_fill){fifo->count, fifo->bytes, fifo->max_events, fifo->max_bytes};
+}
+
+static inline struct evb_fill evb_queue_fill(const evbus_queue *queue)
+{
+    return evb_excess_add(&queue->excess, evb_queue_own_fill(queue));
+}
+
+static inline struct evb_fill evb_queue_local_fill(const evbus_queue *queue)
+{
+    return (struct evb_fill){queue->fifo.count, queue->fifo.bytes, queue->burst.events,
+                             queue->burst.bytes};
 }
 
 /* Up to `max`, as items without a subscription. Lock held. */

@@ -375,12 +375,20 @@ static void end_backoff(struct attempts *attempts)
         evb_loop_post(sub->loop, &sub->backlog->job);
 }
 
-/* The follow-ups of an excused attempt would take the room that the next attempt needs. A due time
- * of 0, like a `now_ms` of INT64_MAX, ends the backoff regardless. */
+/* The follow-ups of an excused attempt would take the room that the next attempt needs. And after a
+ * pause that found no room, other keys go first: they may not need it. */
+static bool must_yield(const struct evb_input *refused)
+{
+    const struct evb_flow *flow = evb_flow_of(refused);
+    return atomic_load(&refused->unsafe) > 0 ||
+           (atomic_load(&flow->is_stuck) && evb_flow_waits_for_room(flow));
+}
+
+/* A due time of 0, like a `now_ms` of INT64_MAX, ends the backoff regardless. */
 static int64_t update_due_ms(struct attempts *attempts, int64_t now_ms)
 {
     if (attempts->refused && attempts->due_ms > 0 && now_ms < INT64_MAX &&
-        atomic_load(&attempts->refused->unsafe) > 0)
+        must_yield(attempts->refused))
         attempts->due_ms = now_ms + NO_ROOM_MS;
     return attempts->due_ms;
 }

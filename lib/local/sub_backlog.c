@@ -8,7 +8,7 @@ int64_t evb_sub_free_slots(evbus_sub *sub, int64_t most)
     if (sub->deliver == EVB_DELIVER_QUEUE)
         return sub->door->room(sub->queue, most);
     pthread_mutex_lock(&sub->lock);
-    struct evb_fill fill = evb_sub_fill(sub);
+    struct evb_fill fill = evb_sub_own_fill(sub);
     pthread_mutex_unlock(&sub->lock);
     return fill.max_events - fill.events < most ? fill.max_events - fill.events : most;
 }
@@ -18,7 +18,7 @@ void evb_sub_resize(evbus_sub *sub, int64_t events)
     if (sub->deliver == EVB_DELIVER_QUEUE || events == sub->max_events)
         return;
     pthread_mutex_lock(&sub->lock);
-    sub->max_events = evb_max(events, evb_sub_fill(sub).events);
+    sub->max_events = evb_max(events, evb_sub_own_fill(sub).events);
     if (sub->lanes)
         sub->lanes->max_events = sub->max_events;
     if (sub->backlog)
@@ -42,7 +42,7 @@ void evb_sub_cut_off(evbus_sub *sub, int cause)
     atomic_store(&sub->cut_cause, (uint8_t)cause);
     atomic_store(&sub->loop->has_cut_off, true);
     pthread_mutex_lock(&sub->lock);
-    int64_t unclaimed = sub->extra->held_events;
+    int64_t unclaimed = sub->hold ? evb_sub_unclaimed(sub) : 0;
     pthread_mutex_unlock(&sub->lock);
     evb_drop(sub->metrics, &(struct evb_drop){cause, unclaimed, .counted = true, .sub = sub});
 }
@@ -85,6 +85,8 @@ int64_t evb_sub_withdraw(evbus_sub *sub, bool (*selects)(evbus_event *event, voi
         count = evb_lanes_withdraw(sub->lanes, &which);
     else if (sub->backlog)
         count = backlog_withdraw(sub->backlog, &which);
+    if (!sub->hold)
+        count += evb_excess_withdraw(&sub->excess, &which);
     pthread_mutex_unlock(&sub->lock);
     evb_sub_held_less(sub);
     return count;

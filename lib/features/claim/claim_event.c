@@ -174,7 +174,7 @@ static struct evb_claim *oldest(struct evb_claim_sub *claims)
 
 static bool fits(const evbus_sub *sub, int64_t size)
 {
-    struct evb_fill fill = evb_sub_fill(sub);
+    struct evb_fill fill = evb_sub_own_fill(sub);
     return fill.events < fill.max_events && fill.bytes + size <= fill.max_bytes;
 }
 
@@ -458,6 +458,34 @@ void evb_claim_spend(struct evb_claim *claim)
     evbus_event_unref(event);
 }
 
+static int append_reserved(void *user, struct evb_fifo_item item)
+{
+    struct evb_claim_sub *claims = user;
+    struct evb_claim *claim = claim_new(claims, item.event, EVB_FROM_LOCAL | EVB_ADMITTED);
+    if (claim)
+        enter(claim, EVB_CLAIM_FRESH, &claims->fresh);
+    else
+        evbus_event_unref(item.event);
+    return !claim;
+}
+
+void evb_claim_refill(struct evb_claim_sub *claims, bool all)
+{
+    evbus_sub *sub = claims->sub;
+    lock(claims);
+    struct evb_fill own = evb_sub_local_fill(sub);
+    if (all)
+        own.max_events = own.max_bytes = INT64_MAX / 2;
+    bool is_due = sub->excess.events && evb_fill_is_well(&own);
+    int dropped = evb_excess_refill(&sub->excess, own, append_reserved, claims);
+    bool mine = is_due && !all && wants_post(claims);
+    unlock(claims);
+    if (dropped)
+        evb_sub_held_dropped(sub, dropped, 0, 0);
+    if (mine)
+        post(claims);
+}
+
 struct evb_claim *evb_claim_take(struct evb_claim_sub *claims, struct evb_node *list,
                                  enum evb_claim_state state)
 {
@@ -520,7 +548,7 @@ void evb_claim_set_until(struct evb_claim *claim, int64_t until_ms)
 bool evb_claim_holds_back(struct evb_claim_sub *claims)
 {
     lock(claims);
-    bool some = claims->sub->extra->held_events > 0;
+    bool some = evb_sub_unclaimed(claims->sub) > 0;
     unlock(claims);
     return some;
 }

@@ -129,6 +129,8 @@ void evb_claim_move(struct evb_claim *claim, enum evb_claim_state state);
 void evb_claim_move_back(struct evb_claim *claim);   /* FRESH, before all that came later */
 void evb_claim_unpark(struct evb_claim_sub *claims); /* PARKED become FRESH, before the others */
 void evb_claim_spend(struct evb_claim *claim);       /* SETTLING: releases its event */
+/* Events of its excess (local/reserve.h) become FRESH: `all`, or those that refill the backlog. */
+void evb_claim_refill(struct evb_claim_sub *claims, bool all);
 /* The first of such a list goes into that state. Only the loop takes anything out of `in_hand` and
  * `settling`; what waits elsewhere may be gone once it is out of the lock. NULL: none. */
 struct evb_claim *evb_claim_take(struct evb_claim_sub *claims, struct evb_node *list,

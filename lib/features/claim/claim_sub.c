@@ -347,7 +347,7 @@ static void adapt(struct evb_claim_sub *claims)
 static bool is_paused(const struct evb_claim_sub *claims)
 {
     const struct evb_flow *flow = claims->sub->extra->flow;
-    int64_t pause_ms = flow->pause.first ? evb_clock_mono_ms() - flow->pause.began_ms : 0;
+    int64_t pause_ms = flow->pause.began_ms ? evb_clock_mono_ms() - flow->pause.began_ms : 0;
     return evb_flow_is_blocked(flow) && evb_partition_is_ready(claims->part) &&
            (pause_ms >= PACE_MS || evb_flow_stalled_ms(flow) >= PACE_MS);
 }
@@ -542,6 +542,7 @@ static void let_waiting_go(struct evb_claim_sub *claims)
 static void end(struct evb_claim_sub *claims)
 {
     let_waiting_go(claims);
+    evb_claim_refill(claims, true);
     let_go(claims, &claims->fresh);
     EVB_LIST_EACH(&claims->in_hand, node) {
         struct evb_claim *claim = evb_container(node, struct evb_claim, node);
@@ -627,6 +628,7 @@ void evb_claim_sub_look(struct evb_node *node)
     else
         go_on(claims);
     evb_sub_held_less(sub);
+    evb_claim_refill(claims, false);
     bool listed = !evb_list_empty(node), empty = evb_claim_is_empty(claims);
     if (!listed && !empty) {
         evb_sub_ref(sub);

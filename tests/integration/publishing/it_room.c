@@ -4,7 +4,6 @@
  * attempt becomes a dead letter.
  */
 #include "base/list.h"
-#include "base/map.h"
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/must.h"
@@ -43,9 +42,10 @@ static evbus_sub *sub, *audit;
 static evbus_queue *queue, *backlog;
 static pthread_t consumer, drainer, feeder;
 static pthread_mutex_t drain_lock = PTHREAD_MUTEX_INITIALIZER;
-static bool is_drained;
+static atomic_bool is_drained;
 static const char *pattern;
 static int flags, fan_out, drain_us;
+static int refusal; /* the error of a call that finds no room */
 static int (*publish)(evbus *to, evbus_event *event, int how);
 static int (*work)(evbus_event *input); /* negative: the handler fails */
 static atomic_int calls, failures, done, done_of[INPUTS + 1], order[INPUTS];
@@ -67,7 +67,7 @@ static int publish_some(evbus_event *input, int count)
         rc = publish(target, next, flags);
         evbus_event_unref(next);
     }
-    must(rc >= 0 || rc == EVBUS_EFULL);
+    must(rc >= 0 || rc == refusal);
     return rc;
 }
 
@@ -158,6 +158,19 @@ static evbus *open_with_backlog(void)
     return target;
 }
 
+/* The same with default settings, except for a small reserve. It is used up already. */
+static evbus *open_with_full_reserve(void)
+{
+    target = server_bus(server, "workers", "4", "lease.ttl", "1m", "queue.bytes", "16KiB", NULL);
+    backlog = evbus_queue_open(target, "size=10");
+    audit = evbus_queue_subscribe(backlog, "next", NULL, 0);
+    must(audit);
+    refusal = EVBUS_EPARTIAL;
+    flags = EVBUS_NO_WAIT | EVBUS_LOCAL_ONLY;
+    ck_assert_int_eq(publish_some(NULL, INT32_MAX), refusal);
+    return target;
+}
+
 static void *drain(void *unused)
 {
     for (evbus_event *event; evbus_queue_next(backlog, -1, &event, NULL) > 0;) {
@@ -201,6 +214,7 @@ static void set_up(void)
     far = NULL;
     pattern = "job.run";
     flags = drain_us = 0;
+    refusal = EVBUS_EFULL;
     fan_out = 1;
     work = publish_all;
     publish = evbus_publish_event;
@@ -239,6 +253,75 @@ static void run_with_full_backlog(const char *options)
 START_TEST(full_backlog_costs_no_input)
 {
     run_with_full_backlog(workers[_i]);
+}
+END_TEST
+
+START_TEST(full_reserve_costs_no_input)
+{
+    start(workers[_i], open_with_full_reserve());
+    send_inputs(0, INPUTS);
+    expect_pause();
+    start_draining();
+    expect_each_done_once(INPUTS);
+    stop();
+}
+END_TEST
+
+static atomic_int running, permits;
+
+static int publish_when_permitted(evbus_event *input)
+{
+    if (!is_drained)
+        return publish_all(input);
+    int number = ++running;
+    EXPECT_SOON(permits >= number);
+    return 0;
+}
+
+/* A turn lasts twice as long as the refused call has worked. */
+static int work_long_until_refused(evbus_event *input)
+{
+    if (failures == 0)
+        nap_us(2000000);
+    return publish_when_permitted(input);
+}
+
+START_TEST(each_success_allows_one_more_call)
+{
+    work = work_long_until_refused;
+    start(workers[KINDS + 4 * _i], open_with_full_reserve());
+    send_inputs(OTHER, OTHER + 1);
+    expect_count(&failures, 1, SOON);
+    start_draining();
+    for (int i = 0; i < 10; i++)
+        send_inputs(OTHER, OTHER + 1);
+
+    for (int limit = 1; limit < 4; limit++, permits++) {
+        expect_count(&running, permits + limit, SOON);
+        ck_assert(!watch_count(&running, permits + limit + 1, 200));
+    }
+    permits = INT32_MAX;
+    stop();
+}
+END_TEST
+
+/* The first call fills the backlog and the reserve with its own events, because nothing drains. */
+START_TEST(stall_during_a_large_call_costs_no_input)
+{
+    start(workers[KINDS], open_with_full_reserve());
+    flags = EVBUS_LOCAL_ONLY;
+    fan_out = 2 * (int)evbus_queue_stat(backlog, "queued");
+    start_draining();
+    for (int round = 1; round <= 2; round++) {
+        EXPECT_SOON(evbus_queue_stat(backlog, "queued") == 0);
+        int before = failures;
+        pthread_mutex_lock(&drain_lock);
+        send_inputs(round - 1, round);
+        expect_count(&failures, before + 1, SOON);
+        pthread_mutex_unlock(&drain_lock);
+        expect_each_done_once(round);
+    }
+    stop();
 }
 END_TEST
 
@@ -386,7 +469,7 @@ END_TEST
 
 static int fail_the_first_input(evbus_event *input)
 {
-    ck_assert_int_eq(publish_some(input, 1), EVBUS_EFULL);
+    ck_assert_int_eq(publish_some(input, 1), refusal);
     return number_of(input) == 0 ? -1 : 0;
 }
 
@@ -394,12 +477,12 @@ static int fail_the_first_input(evbus_event *input)
 static const int overtaking[] = {0, 1, 4, 5, 6, 7, 8, 12};
 
 /* The receiver stays full. The other inputs show that the handler does not depend on it. */
-START_TEST(optional_receiver_does_not_stop_the_subscription)
+START_TEST(ignored_receiver_does_not_stop_the_subscription)
 {
-    const char *options = workers[overtaking[_i]];
+    const char *options = workers[overtaking[_i / 2]];
     work = fail_the_first_input;
-    start(options, open_with_backlog());
-    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
+    start(options, _i % 2 ? open_with_full_reserve() : open_with_backlog());
+    publish_some(NULL, ROOM);
     send_inputs(0, INPUTS);
     expect_count(&done, INPUTS - 1, SOON);
     if (strstr(options, "group="))
@@ -408,19 +491,34 @@ START_TEST(optional_receiver_does_not_stop_the_subscription)
 }
 END_TEST
 
-static int ignore_the_first_refusal(evbus_event *input)
+static int ignore_refusal_for_other(evbus_event *input)
 {
     int rc = publish_some(input, 1);
     return number_of(input) == OTHER ? 0 : rc;
 }
 
-START_TEST(one_ignored_refusal_does_not_make_the_output_optional)
+static int publish_and_ignore(evbus_sub *, evbus_event *input, void *)
 {
-    work = ignore_the_first_refusal;
-    start(workers[_i], open_with_backlog());
-    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
-    send_inputs(OTHER, OTHER + 1);
-    expect_count(&calls, 1, SOON);
+    ck_assert_int_eq(publish_some(input, 1), refusal);
+    return 0;
+}
+
+/* The refusal was ignored before the backlog had room, or by another subscription. */
+START_TEST(ignored_refusal_costs_no_unrelated_input)
+{
+    work = ignore_refusal_for_other;
+    start(workers[0], open_with_full_reserve());
+    if (_i == 0) {
+        send_inputs(OTHER, OTHER + 1);
+        expect_stat(bus, "group_acks", 1, SOON);
+        for (int i = 0; i < 2; i++)
+            evbus_event_unref(must_take(backlog));
+        ck_assert_int_eq(publish_some(NULL, ROOM), refusal);
+    } else {
+        must_subscribe(bus, "chore", "group=chores", publish_and_ignore, NULL);
+        bus_publish(bus, "chore", NULL);
+        expect_stat(bus, "group_acks", 1, SOON);
+    }
     send_inputs(0, INPUTS);
     expect_count(&failures, 1, SOON);
     start_draining();
@@ -578,54 +676,29 @@ START_TEST(starved_subscription_is_degraded)
 }
 END_TEST
 
-/* As the bindings that wait for room by themselves. */
-static int retry_and_fail(evbus_event *input)
+/* Input 0 waits for room as the bindings do, and leaves the backlog full. */
+static int retry_or_fail(evbus_event *input)
 {
+    int rc = publish_some(input, 1);
+    if (number_of(input) != 0)
+        return rc;
     evbus_event *event;
-    ck_assert_int_eq(publish_some(input, 1), EVBUS_EFULL);
+    ck_assert_int_eq(rc, EVBUS_EFULL);
     ck_assert_int_eq(evbus_queue_next(backlog, 0, &event, NULL), 1);
     evbus_event_unref(event);
-    ck_assert_int_ge(publish_some(input, 1), 0);
-    return -1;
+    return publish_some(input, 1);
 }
 
-START_TEST(failure_after_a_successful_retry_uses_an_attempt)
+START_TEST(refusal_that_the_handler_has_waited_out_is_not_ignored)
 {
-    work = retry_and_fail;
+    work = retry_or_fail;
     start(workers[0], open_with_backlog());
     ck_assert_int_ge(publish_some(NULL, ROOM), 0);
-    flags = EVBUS_NO_WAIT;
-    send_inputs(0, 1);
-    expect_stat(bus, "group_dead", 1, SOON);
-    stop();
-    ck_assert_int_eq(calls, 1);
-}
-END_TEST
-
-static int publish_with_new_id(evbus *to, evbus_event *event, int how)
-{
-    static int count;
-    char id[16];
-    snprintf(id, sizeof id, "%d", ++count);
-    ck_assert_int_eq(evbus_event_set_id(event, id), 0);
-    return evbus_publish_event(to, event, how);
-}
-
-static int fail_once_beside_a_sibling(evbus_event *input)
-{
-    return failures == 0 ? retry_and_fail(input) : 0;
-}
-
-/* Of two calls that wait together, one gives up and the other then finds room. */
-START_TEST(event_with_another_id_is_no_retry)
-{
-    work = fail_once_beside_a_sibling;
-    publish = publish_with_new_id;
-    start(workers[0], open_with_backlog());
-    ck_assert_int_ge(publish_some(NULL, ROOM), 0);
-    flags = EVBUS_NO_WAIT;
-    send_inputs(0, 1);
-    expect_each_done_once(1);
+    flags = EVBUS_NO_WAIT | EVBUS_LOCAL_ONLY;
+    send_inputs(0, INPUTS);
+    expect_count(&failures, 1, SOON);
+    start_draining();
+    expect_each_done_once(INPUTS);
     stop();
 }
 END_TEST
@@ -650,7 +723,7 @@ static int publish_too_much(evbus_event *input)
     if (number_of(input) == OTHER)
         return publish_some(input, 1);
     pthread_mutex_lock(&drain_lock);
-    int rc = publish_some(input, 50);
+    int rc = publish_some(input, INT32_MAX);
     pthread_mutex_unlock(&drain_lock);
     return rc;
 }
@@ -688,27 +761,15 @@ START_TEST(call_that_alone_overflows_a_backlog_ends_in_busy_traffic)
 }
 END_TEST
 
-/* The jobs take turns. Their ids' hashes end alike, which must not mix them up. */
-START_TEST(calls_that_alone_overflow_a_backlog_end_although_their_ids_collide)
+/* The jobs take turns. */
+START_TEST(several_calls_that_alone_overflow_a_backlog_end)
 {
-    evbus *sender = server_bus(server, NULL);
     work = publish_too_much;
-    drain_us = 10000; /* so that the backlog is empty only if a job waits for that */
-    start("group=g retries=0 size=1", open_with_backlog());
+    drain_us = _i ? 1000 : 10000; /* so that the backlog is empty only if a job waits for that */
+    start("group=g retries=0 size=1", _i ? open_with_full_reserve() : open_with_backlog());
     start_draining();
-    for (int n = 0, jobs = 0; jobs < INPUTS; n++) {
-        char id[16];
-        if (evb_hash(id, (size_t)snprintf(id, sizeof id, "%d", n)) & 0xfff8)
-            continue;
-        evbus_event *job = evbus_event_new("job.run");
-        ck_assert_int_eq(evbus_event_set_id(job, id), 0);
-        ck_assert_int_eq(evbus_event_set_json(job, "0", 1), 0);
-        ck_assert_int_ge(evbus_publish_event(sender, job, 0), 0);
-        evbus_event_unref(job);
-        jobs++;
-    }
+    send_inputs(0, INPUTS);
     expect_stat(bus, "group_dead", INPUTS, SOON);
-    bus_end(sender);
     stop();
 }
 END_TEST
@@ -930,6 +991,9 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("room");
     suite_use_fixture(set_up, tear_down);
     suite_add_loop(suite, "backlog", full_backlog_costs_no_input, 60, WORKERS);
+    suite_add_loop(suite, "reserve", full_reserve_costs_no_input, 60, KINDS + 2);
+    suite_add_loop(suite, "singly", each_success_allows_one_more_call, 60, 2);
+    suite_add(suite, "stall", stall_during_a_large_call_costs_no_input, 60);
     suite_add(suite, "ordered", ordered_group_keeps_its_order, 60);
     suite_add_loop(suite, "outbox", full_outbox_costs_no_input, 60, KINDS + 2);
     suite_add_loop(suite, "unawaited", output_that_inputs_do_not_wait_for_costs_no_input, 60,
@@ -939,18 +1003,16 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "close", closing_leaves_the_inputs_to_the_next_process, 60, KINDS);
     suite_add_loop(suite, "ignored", handler_that_ignores_the_refusal_is_not_paused, 60, KINDS);
     suite_add(suite, "poison", job_that_fails_for_its_own_reason_is_still_buried, 60);
-    suite_add_loop(suite, "optional", optional_receiver_does_not_stop_the_subscription, 60,
-                   EVB_COUNT(overtaking));
-    suite_add_loop(suite, "once", one_ignored_refusal_does_not_make_the_output_optional, 60, KINDS);
+    suite_add_loop(suite, "optional", ignored_receiver_does_not_stop_the_subscription, 60,
+                   2 * EVB_COUNT(overtaking));
+    suite_add_loop(suite, "unrelated", ignored_refusal_costs_no_unrelated_input, 60, 2);
     suite_add(suite, "burst", burst_of_another_publisher_costs_no_input, 60);
     suite_add(suite, "pull", pull_of_several_jobs_gets_smaller, 60);
     suite_add_loop(suite, "bulk", inputs_get_their_share_beside_a_bulk_publisher, 60, KINDS);
     suite_add_loop(suite, "starved", starved_subscription_is_degraded, 60, EVB_COUNT(starving));
-    suite_add(suite, "retried", failure_after_a_successful_retry_uses_an_attempt, 60);
-    suite_add(suite, "retried", event_with_another_id_is_no_retry, 60);
+    suite_add(suite, "retried", refusal_that_the_handler_has_waited_out_is_not_ignored, 60);
     suite_add_loop(suite, "alone", call_that_alone_overflows_the_outbox_is_buried, 60, 2);
-    suite_add(suite, "collide", calls_that_alone_overflow_a_backlog_end_although_their_ids_collide,
-              60);
+    suite_add_loop(suite, "several", several_calls_that_alone_overflow_a_backlog_end, 60, 2);
     suite_add_loop(suite, "busy", call_that_alone_overflows_a_backlog_ends_in_busy_traffic, 60,
                    KINDS);
     suite_add(suite, "own", subscription_does_not_wait_for_its_own_backlog, 60);
