@@ -22,8 +22,8 @@ const (
 	FollowUp  Flags = C.EVBUS_FOLLOW_UP  // no backlog limit refuses it, as if a Group's job published it
 )
 
-// Publish publishes an event. It waits only while a full outbox or backlog drains. If one has stalled, the
-// other receivers get the event, and the error is ErrPartial.
+// Publish publishes an event. It waits only while a full outbox or backlog drains. If one misses the event,
+// the other receivers get it, and the error is ErrPartial.
 // Data is encoded as JSON, except for nil (no data), []byte
 // (binary data) and json.RawMessage (JSON already). While Redis is unreachable, the event is buffered and
 // sent later: see Flush. JSON omits unexported fields, so convert an error or a bytes.Buffer to a string.

@@ -83,8 +83,8 @@ impl Bus {
 
     /// Publishes JSON data, or `None`. Returns `EVBUS_SENT_*` bits.
     ///
-    /// It blocks while a full outbox or backlog drains. If one has stalled, the other receivers get
-    /// the event, and the error is `EVBUS_EPARTIAL`.
+    /// It blocks while a full outbox or backlog drains. If one misses the event, the other receivers
+    /// get it, and the error is `EVBUS_EPARTIAL`.
     pub fn publish<'a>(&self, kind: &str, json: impl Into<Option<&'a str>>) -> Result<i32> {
         let mut draft = Draft::new(kind);
         if let Some(json) = json.into() {
