@@ -131,7 +131,7 @@ void flow_add_event(struct flow *flow, evbus_event *event, const char *envelope)
     char key[KEY_ROOM];
     struct flow_step *steps = flow->steps;
     if ((flow->count & (flow->count - 1)) == 0) /* full at each power of two */
-        steps = realloc(steps, (flow->count ? flow->count * 2 : 1) * sizeof *steps);
+        steps = realloc(flow->steps, (flow->count ? flow->count * 2 : 1) * sizeof *steps);
     if (!steps) {
         flow->failed = true;
         return;

@@ -93,7 +93,7 @@ static int run_durable(int events)
     evbus *bus = SERVICE(NULL);
     bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
     must_subscribe(bus, "order", "durable=totals", handle_count, &handled);
-    EXPECT_SOON(handled >= events || gaps > 0);
+    EXPECT_SOON(atomic_load(&handled) >= events || atomic_load(&gaps) > 0);
     must_close(bus);
     return gaps;
 }

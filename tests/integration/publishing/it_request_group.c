@@ -152,7 +152,7 @@ START_TEST(failure_replaces_the_timeout)
     /* A group that only observes the request does not displace a slower responder's reply. That
      * reply also shows that the caller has received all failure notices. */
     expect_removed("observed");
-    EXPECT_SOON(slow);
+    EXPECT_SOON(atomic_load(&slow));
     ck_assert_int_eq(reply_to(slow), 0);
     expect_result(&observed, 0, "");
 

@@ -318,8 +318,8 @@ static const char *const saved[] = {
     "\xef\xbb\xbf# x\r\nbus.name = K\u00e4se 1\r\nredis.port = 6380\r\nredis.host = h # x",
     "# x\rbus.name = K\u00e4se 1\rredis.port = 6380\rredis.host = h # x\r",
     "# x\r\nbus.name = K\u00e4se 1\nredis.port = 6380\rredis.host = h # x\r\r\n",
-    "\n\u00a0bus.name\u00a0=\u00a0K\u00e4se 1\u00a0 \nredis.port = 6380\u00a0\n"
-    "redis.host = h\u00a0# x\n",
+    ("\n\u00a0bus.name\u00a0=\u00a0K\u00e4se 1\u00a0 \nredis.port = 6380\u00a0\n"
+     "redis.host = h\u00a0# x\n"),
     "\nBUS.NAME = K\u00e4se 1\nRedis.Port = 6380\nREDIS.host = h\n",
     "\nbus.name = K\u00e4se 1\nredis.port = \"6380\" # x\nredis.host = \"h\"\n",
     "\nbus.name = 'K\u00e4se 1'\nredis.port = '6380'\nredis.url = \"redis://h\"\n",

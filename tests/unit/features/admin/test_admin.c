@@ -244,8 +244,8 @@ static char *on_row(char **word, int count, void *user)
     static const char *const rows[] = {
         [GROUP_ROWS] = GROUP,
         [HOLDER_ROWS] = "*5\r\n:9\r\n:0\r\n$0\r\n\r\n:0\r\n*3\r\n$0\r\n\r\n$3\r\n1-1\r\n:0\r\n",
-        [LAG_ROWS] = "*7\r\n$5\r\nlarge\r\n$0\r\n\r\n$3\r\n2-4\r\n:0\r\n"
-                     "$3\r\n2-2\r\n$1\r\nc\r\n$2\r\n99\r\n"};
+        [LAG_ROWS] = ("*7\r\n$5\r\nlarge\r\n$0\r\n\r\n$3\r\n2-4\r\n:0\r\n"
+                      "$3\r\n2-2\r\n$1\r\nc\r\n$2\r\n99\r\n")};
     enum listed kind = strstr(word[3], "group:{0}:")     ? GROUP_ROWS
                        : strstr(word[3], "durable:{0}:") ? HOLDER_ROWS
                        : strstr(word[3], "history:{0}")  ? LAG_ROWS
