@@ -13,7 +13,7 @@ tests/harness/fetch_conda.sh "$top/cmake" cmake=4.4
 # conda-forge's specs give each program a run path. These instead add Debian's multiarch folders, and the thread
 # functions that the static libstdc++ refers to only weakly.
 cat >"$(echo "$gcc"/lib/gcc/*/16.*)/specs" <<END
-$("$gcc"/bin/*-linux-gnu-gcc -dumpspecs)
+$("$gcc/bin/x86_64-conda-linux-gnu-gcc" -dumpspecs)
 
 *multilib:
 .:../lib:x86_64-linux-gnu ;
