@@ -38,9 +38,9 @@ static void tell_event(struct evbus *bus, struct subject *subject, const struct 
 static const char *consequence(const struct subject *subject)
 {
     if (subject->full == EVB_FULL_LAG)
-        return "local events wait in the reserve, and full=lag reads the others later";
+        return "local events wait in the reserve, and full=lag reads the rest later";
     if (!subject->may_drop)
-        return "local events wait in the reserve; without a history, it misses the others";
+        return "local events wait in the reserve; without a history, it misses the rest";
     return subject->full == EVB_FULL_DROP_OLDEST ? "full=drop-oldest drops the overflow"
                                                  : "full=drop-newest drops the overflow";
 }

@@ -6,6 +6,7 @@
 #include "harness/bus.h"
 #include "harness/failing.h"
 #include "harness/must.h"
+#include "harness/no_reserve.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -52,7 +53,7 @@ static const char *const deliveries[] = {"deliver=loop", "deliver=workers"};
 
 START_TEST(handler_receives_a_burst)
 {
-    evbus *bus = bus_with("bus.mode", "local-only", NULL);
+    evbus *bus = without_reserve(bus_with("bus.mode", "local-only", NULL));
     evbus_sub *sub = bus_subscribe(bus, "row", deliveries[_i], wait_for_release, NULL);
     publish(bus, 1, NULL);
     expect_count(&begun, 1, SOON);
@@ -85,7 +86,7 @@ static const struct {
 START_TEST(queue_holds_up_to_its_limits)
 {
     evbus *bus = bus_with("bus.mode", "local-only", limits[_i].setting, limits[_i].value, NULL);
-    evbus_queue *queue = evbus_queue_open(bus, limits[_i].options);
+    evbus_queue *queue = evbus_queue_open(without_reserve(bus), limits[_i].options);
     evbus_sub *sub = evbus_queue_subscribe(queue, "row", NULL, 0);
     int accepted =
         count_accepted(bus, limits[_i].published, limits[_i].large ? large_json() : NULL);

@@ -3,6 +3,7 @@
 #include "harness/bus.h"
 #include "harness/callbacks.h"
 #include "harness/must.h"
+#include "harness/no_reserve.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -217,7 +218,7 @@ static const char *const deliveries[] = {"size=10", "size=10 deliver=workers"};
 
 START_TEST(full_backlog)
 {
-    watch(bus_with(NULL), "full backlog of the subscription to t", "size=");
+    watch(without_reserve(bus_with(NULL)), "full backlog of the subscription to t", "size=");
     bus_subscribe(bus, "t", deliveries[_i], hold, NULL);
     publish(1);
     expect_count(&started, 1, SOON);
@@ -238,7 +239,7 @@ static void on_log_publish(int level, const char *line, void *user)
 START_TEST(full_queue_is_logged_once_a_second)
 {
     int64_t began_us = now_us();
-    watch(bus_with(NULL), "full backlog of the queue for t", "size=");
+    watch(without_reserve(bus_with(NULL)), "full backlog of the queue for t", "size=");
     evbus_set_log(bus, EVBUS_LOG_WARNING, on_log_publish, NULL);
     evbus_queue *queue = evbus_queue_open(bus, "size=10");
     evbus_sub *sub = evbus_queue_subscribe(queue, "t", NULL, 0);
@@ -262,7 +263,7 @@ START_TEST(drops_during_logging_keep_their_detail)
 {
     enum { BURSTS = 50000, BURST = 3 };
     pthread_t logger;
-    watch(bus_with(NULL), "full backlog of the queue for t", "size=");
+    watch(without_reserve(bus_with(NULL)), "full backlog of the queue for t", "size=");
     watched_queue = evbus_queue_open(bus, "size=1");
     watched_sub = evbus_queue_subscribe(watched_queue, "t", NULL, 0);
     publish(1);
@@ -286,7 +287,7 @@ END_TEST
 START_TEST(line_says_whether_others_have_dropped_events)
 {
     static atomic_int is_held;
-    watch(bus_with(NULL), "full backlog of the queue for t", " (and others)");
+    watch(without_reserve(bus_with(NULL)), "full backlog of the queue for t", " (and others)");
     watched_queue = evbus_queue_open(bus, "size=1");
     watched_sub = evbus_queue_subscribe(watched_queue, "t", NULL, 0);
     evbus_queue *other = evbus_queue_open(bus, "size=1");
@@ -372,7 +373,7 @@ END_TEST
 
 START_TEST(system_events_left_in_a_queue_are_no_loss)
 {
-    watch(bus_with(NULL), "full backlog of the queue for t", "size=");
+    watch(without_reserve(bus_with(NULL)), "full backlog of the queue for t", "size=");
     evbus_queue *system = evbus_queue_open(bus, NULL), *small = evbus_queue_open(bus, "size=1");
     evbus_sub *notices = evbus_queue_subscribe(system, "evbus.>", NULL, 0);
     evbus_sub *sub = evbus_queue_subscribe(small, "t", NULL, 0);

@@ -10,6 +10,7 @@
 #include <string.h>
 
 enum { SOON = 15000, MIB = 1024 * 1024, OUTBOX_MIB = 16, QUEUE_MIB = 4, EVENTS = 120000 };
+enum { RESERVE_MIB = 3 * QUEUE_MIB };
 
 static struct server *server;
 static evbus *bus;
@@ -144,7 +145,7 @@ START_TEST(loop_stalled_for_10_seconds)
     for (int n = 0; n < suite_scaled(EVENTS); n++)
         evbus_publish(bus, "hold", "\"0123456789012345678901234567890123456789\"");
     flood_from_outside();
-    expect_growth("loop stalled", before, OUTBOX_MIB + QUEUE_MIB);
+    expect_growth("loop stalled", before, OUTBOX_MIB + QUEUE_MIB + RESERVE_MIB);
     ck_assert_int_eq(atomic_load(&seen), suite_scaled(EVENTS)); /* inline ones notice nothing */
     ck_assert_int_gt(evbus_sub_stat(slow, "dropped"), 0);
     if (start + 10000000 > now_us())
@@ -154,7 +155,7 @@ START_TEST(loop_stalled_for_10_seconds)
     atomic_store(&gate, 2);
     expect_flushed();
     ck_assert_int_ge(evbus_stat(bus, "loop_lag_max_us"), held_us);
-    expect_growth("and after it goes on", before, OUTBOX_MIB + QUEUE_MIB);
+    expect_growth("and after it goes on", before, OUTBOX_MIB + QUEUE_MIB + RESERVE_MIB);
     expect_connected(bus, SOON);
     printf("figure: a loop stalled for 10 s: %lld breaks of the link\n",
            (long long)evbus_stat(bus, "disconnects"));
@@ -170,7 +171,7 @@ START_TEST(queue_nobody_pulls)
     evbus_sub *sub = evbus_queue_subscribe(queue, "t", NULL, 0);
     long before = mark();
     publish_all(0);
-    expect_growth("a queue that nobody pulls", before, QUEUE_MIB);
+    expect_growth("a queue that nobody pulls", before, QUEUE_MIB + RESERVE_MIB);
     ck_assert_int_gt(evbus_queue_stat(queue, "dropped"), 0);
     ck_assert_int_eq(evbus_queue_stat(queue, "dropped") + evbus_queue_stat(queue, "queued"),
                      suite_scaled(EVENTS));

@@ -2,6 +2,7 @@
  * that misses the event. it_reserve.c has the events that wait in the reserve. */
 #include "harness/bus.h"
 #include "harness/must.h"
+#include "harness/no_reserve.h"
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
@@ -14,18 +15,15 @@ enum { BURST = 3000, SIZE = 10 };
 
 static struct server *server;
 static evbus *bus, *other;
-static evbus_queue *queue, *hoard;
-static evbus_sub *pulled, *hoarder;
+static evbus_queue *queue;
+static evbus_sub *pulled;
 static atomic_int handled, counted, reports, result;
 
 static void tear_down(void)
 {
     if (pulled)
         evbus_unsubscribe(pulled);
-    if (hoarder)
-        evbus_unsubscribe(hoarder);
     evbus_queue_free(queue);
-    evbus_queue_free(hoard);
     if (bus)
         bus_end(bus);
     if (other)
@@ -194,32 +192,11 @@ END_TEST
 
 /* ---- a stalled backlog, and no reserve ---- */
 
-/* Another queue takes the whole reserve. */
-static void use_up_reserve(void)
-{
-    static const char bytes[512 * 1024];
-    hoard = evbus_queue_open(bus, "size=1");
-    hoarder = evbus_queue_subscribe(hoard, "hoarded.x", NULL, 0);
-    for (int i = 0; i < 8; i++) {
-        evbus_event *event = evbus_event_new("hoarded.x");
-        must(evbus_event_set_bytes(event, bytes, sizeof bytes) == 0);
-        must(evbus_publish_event(bus, event, EVBUS_NO_WAIT) > 0);
-        evbus_event_unref(event);
-    }
-}
-
-static void open_without_reserve(const char *key, const char *value, const char *key2,
-                                 const char *value2)
-{
-    bus = bus_with("queue.bytes", "1100KiB", key, value, key2, value2, NULL);
-    use_up_reserve();
-}
-
 /* The other subscription's backlog is as small, so it shows that calls still wait for it. */
 START_TEST(stalled_backlog_is_waited_for_once)
 {
     atomic_int is_held = 0;
-    open_without_reserve("workers", "2", NULL, NULL);
+    bus = without_reserve(bus_with("workers", "2", NULL));
     evbus_sub *stalled = bus_subscribe(bus, "*", "size=10 deliver=workers", handle_hold, &is_held);
     bus_subscribe(bus, "t", "size=10", count_events, &counted);
     fill(1, 0);
@@ -254,7 +231,7 @@ static int publish_trying(int number)
 START_TEST(calls_wait_again_once_the_backlog_drains)
 {
     int64_t id;
-    open_without_reserve(NULL, NULL, NULL, NULL);
+    bus = without_reserve(bus_with(NULL));
     subscribe_queue("t", "size=10", NULL);
     fill(SIZE, 0);
     ck_assert_int_eq(publish(SIZE, EVBUS_TRY), EVBUS_EFULL);
@@ -291,7 +268,8 @@ static int overflow(evbus_sub *sub, evbus_event *event, void *user)
 START_TEST(call_does_not_wait_where_it_must_not)
 {
     enum { OWN_LOOP, OTHER_LOOP, ONLY_WORKER, CONSUMER, WAIT_0, FLAG };
-    open_without_reserve("workers", "1", _i == WAIT_0 ? "publish.wait" : NULL, "0");
+    bus =
+        without_reserve(bus_with("workers", "1", _i == WAIT_0 ? "publish.wait" : NULL, "0", NULL));
     other = bus_with(NULL);
     evbus *runner = _i == OTHER_LOOP ? other : bus;
     if (_i == ONLY_WORKER)
@@ -335,7 +313,7 @@ END_TEST
 START_TEST(stalled_backlog_gets_every_accepted_batch)
 {
     int accepted = 0, rc;
-    open_without_reserve("batch.events", "3", NULL, NULL);
+    bus = without_reserve(bus_with("batch.events", "3", NULL));
     subscribe_queue("t.batch", "size=2", NULL);
     bus_subscribe(bus, "t.batch", NULL, count_events, &counted);
     while ((rc = publish(0, EVBUS_BATCH | EVBUS_NO_WAIT)) > 0)

@@ -547,7 +547,7 @@ START_TEST(freed_in_the_middle)
 END_TEST
 
 /* Each request makes the next one, down to the number 0. */
-static int ask_itself(evbus_sub *, evbus_event *event, void *bus)
+static int ask_itself(evbus_sub *, evbus_event *event, void *)
 {
     long number = strtol(evbus_event_data(event, NULL), NULL, 10);
     if (number > 0) {
@@ -566,9 +566,9 @@ static int ask_itself(evbus_sub *, evbus_event *event, void *bus)
 START_TEST(handler_gets_a_reply_from_its_own_subscription)
 {
     struct asked asked = {0};
-    struct server *server = server_start(NULL);
-    evbus *bus = server_bus(server, "workers", "3", "bus.mode", _i ? "redis-only" : "hybrid", NULL);
-    evbus_sub *sub = bus_subscribe(bus, "ask", "deliver=workers key=correlation", ask_itself, bus);
+    server = server_start(NULL);
+    bus = server_bus(server, "workers", "3", "bus.mode", _i ? "redis-only" : "hybrid", NULL);
+    evbus_sub *sub = bus_subscribe(bus, "ask", "deliver=workers key=correlation", ask_itself, NULL);
     ck_assert_int_eq(evbus_sub_wait(sub, suite_patience(SOON)), 0);
     ask(bus, 2, NULL, &asked);
     expect_end(&asked, 0);

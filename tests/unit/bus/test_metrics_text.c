@@ -3,6 +3,7 @@
 #include "bus/metrics_text.h"
 #include "harness/must.h"
 #include "fixtures/unit.h"
+#include "harness/no_reserve.h"
 #include <stdio.h>
 
 static evbus *open_with(const char *key, const char *value)
@@ -220,7 +221,7 @@ END_TEST
 START_TEST(slow_subscriptions)
 {
     static const char metric[] = "evbus_slow_subscription_events";
-    evbus *bus = open_with(NULL, NULL);
+    evbus *bus = without_reserve(open_with(NULL, NULL));
     evbus_queue *full = evbus_queue_open(bus, "size=2"), *other = evbus_queue_open(bus, NULL);
     evbus_sub *subs[] = {evbus_queue_subscribe(full, "a", NULL, 0),
                          evbus_queue_subscribe(other, "b", NULL, 0)};

@@ -3,6 +3,7 @@
 #include "base/list.h"
 #include "bus/tell.h"
 #include "fixtures/bus.h"
+#include "harness/no_reserve.h"
 
 enum { LIMIT = 4 };
 
@@ -92,7 +93,7 @@ END_TEST
 START_TEST(a_queue)
 {
     evbus_event *event;
-    bus = open_on(false, NULL);
+    bus = without_reserve(open_on(false, NULL));
     evbus_sub *edges = watch();
     evbus_queue *queue = evbus_queue_open(bus, "size=4 bytes=100000");
     evbus_sub *one = evbus_queue_subscribe(queue, "t", NULL, 1),
@@ -137,7 +138,7 @@ START_TEST(after_the_bus)
     ck_assert_int_eq(evbus_queue_stat(queue, "slow"), 1);
     for (; evbus_queue_next(queue, 0, &event, NULL) == 1; left++)
         evbus_event_unref(event);
-    ck_assert_int_eq(left, LIMIT);
+    ck_assert_int_eq(left, LIMIT + 1);
     ck_assert_int_eq(evbus_queue_stat(queue, "slow"), 0);
     evbus_queue_free(queue);
     evbus_unsubscribe(sub);
@@ -147,7 +148,7 @@ END_TEST
 /* A line a second at the most, each with its end. */
 START_TEST(the_log)
 {
-    bus = open_on(false, NULL);
+    bus = without_reserve(open_on(false, NULL));
     evbus_set_log(bus, EVBUS_LOG_INFO, on_line, NULL);
     evbus_sub *sub = evbus_subscribe(bus, "t.>", "size=4 bytes=100000", ignore, NULL);
     for (int round = 0; round < 3; round++) {
@@ -159,7 +160,7 @@ START_TEST(the_log)
     ck_assert_msg(
         strncmp(story, "W:the subscription to t.> is slow: 4 events (size=4) with ", 58) == 0, "%s",
         story);
-    ck_assert_ptr_nonnull(strstr(story, "; without a history, it misses what does not fit; "));
+    ck_assert_ptr_nonnull(strstr(story, "; without a history, it misses the rest; "));
     char *end = strstr(story, " I:");
     ck_assert_msg(end != NULL, "%s", story);
     memmove(story, end + 1, strlen(end));
@@ -174,7 +175,7 @@ START_TEST(no_memory)
 {
     for (long n = 0, failed = true; failed; n++) {
         ck_assert_int_lt(n, 100);
-        bus = open_on(false, NULL);
+        bus = without_reserve(open_on(false, NULL));
         evbus_sub *edges = watch(), *sub = evbus_subscribe(bus, "t", "size=4", ignore, NULL);
         publish(LIMIT);
         failing_at(n, false);
@@ -250,7 +251,7 @@ END_TEST
 /* The slow one takes the news of itself. */
 START_TEST(its_own_news)
 {
-    bus = open_on(false, NULL);
+    bus = without_reserve(open_on(false, NULL));
     evbus_sub *sub = evbus_subscribe(bus, "glob:*", "size=1", on_event, NULL);
     turn();
     story[0] = '\0';
@@ -288,7 +289,7 @@ static int on_told(evbus_sub *sub, evbus_event *event, void *user)
 
 START_TEST(told_between_the_handlers_of_a_turn)
 {
-    bus = open_on(false, NULL);
+    bus = without_reserve(open_on(false, NULL));
     handled = 0;
     evbus_sub *edges = evbus_subscribe(bus, "evbus.*", "deliver=inline", on_told, NULL);
     turn();

@@ -39,7 +39,7 @@ static const struct {
 } bounds[] = {
     {"claim=c size=3 full=drop-oldest", "t.c t.d t.e ", 2},
     {"claim=c size=3 full=drop-newest", "t.a t.b t.c ", 2},
-    {"claim=c size=3 full=lag", "t.a t.b t.c ", 2}, /* without history, their calls fail */
+    {"claim=c size=3 full=lag", "t.a t.b t.c t.d t.e ", 0}, /* two wait in the reserve */
     {"claim=c size=5", "t.a t.b t.c t.d t.e ", 0},
     {"claim=c bytes=1 full=drop-newest", "", 5},
 };
@@ -53,8 +53,7 @@ START_TEST(bounded)
     for (int i = 0; i < 5; i++) {
         evbus_event *event = evbus_event_new(types[i]);
         ck_assert_int_eq(evbus_event_set_id(event, types[i]), 0);
-        bool is_missed = strstr(bounds[_i].options, "lag") && i >= 3;
-        ck_assert_int_eq(evbus_publish_event(bus, event, 0) == EVBUS_EPARTIAL, is_missed);
+        ck_assert_int_gt(evbus_publish_event(bus, event, 0), 0);
         evbus_event_unref(event);
     }
     ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 5 - bounds[_i].dropped);
