@@ -37,6 +37,14 @@ def has_history(process: Process) -> bool:
     return process.settings.get("history.enabled") != "no"
 
 
+def is_local(sub: Subscription, event: Event) -> bool:
+    return sub.kind == "plain" and event.publisher is sub.process and event.kind in ("event", "follow-up")
+
+
+def may_drop(sub: Subscription) -> bool:
+    return sub.options.get("full", "lag") != "lag"
+
+
 def is_promised(event: Event) -> bool:
     """Whether Redis acknowledged the event, or an outbox file took it."""
     return event.outcome == ACKED or event.accepted and has_file(event.publisher) and event.outcome in (None, UNKNOWN)

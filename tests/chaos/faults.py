@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from fleet import Fleet
 from history import History
 from logs import CONFLICT_WARNINGS
-from plan import BULK, CONSUMERS, PAID, PATTERN, SHARED, SHARERS, Fault
+from plan import CONSUMERS, PAID, PATTERN, SHARED, SHARERS, Fault
 from proxy import Proxy
 from rules_honesty import warning_ticks
 from rules_jobs import RECOVERY_SECONDS
@@ -20,6 +20,7 @@ from system import wait_for
 PROCESS_FAULTS = ("kill", "restart", "stop")
 CRASH_FOLLOW_UPS = 40
 BACKLOG_SECONDS = 0.9  # longer than the time between a chain's bursts, or between checkpoints
+LISTENER_MS = {"well": 0, "slow": 20, "stuck": 600000}
 LINGER_SECONDS = 2.6  # longer than a bus may stay with an old master
 
 
@@ -51,6 +52,8 @@ class Injector:
             self.slow_down(fault)
         elif fault.kind == "flood":
             self.flood(fault)
+        elif fault.kind == "listener":
+            self.hinder_listener(fault)
         elif fault.kind == "join":
             self.join(fault)
         elif fault.kind == "failing":
@@ -148,8 +151,19 @@ class Injector:
     def flood(self, fault: Fault) -> None:
         """Returns when the last publish call has."""
         before = self.fleet.log(fault.target).count(b" done flood\n")
-        self.fleet.send(fault.target, f"flood {BULK} {fault.how}")
+        self.fleet.send(fault.target, f"flood {fault.how}")
         self.fleet.await_line(fault.target, b" done flood\n", count=before + 1)
+
+    def hinder_listener(self, fault: Fault) -> None:
+        self.fleet.send(fault.target, f"slow {LISTENER_MS[fault.how]}")
+        for extra in fault.extras:
+            if extra.kind == "flood":
+                self.flood(extra)
+        self.sleep(fault.seconds)
+        for extra in fault.extras:
+            if extra.kind != "flood":
+                self.server_fault(extra)
+        self.fleet.send(fault.target, "slow 0")
 
     def join(self, fault: Fault) -> None:
         """Running processes add a subscription, which their successors have too."""
@@ -248,6 +262,8 @@ class Injector:
                         overlapping.enter_context(self.process_fault(extra))
                     elif extra.kind == "flood":
                         self.flood(extra)
+                    elif extra.kind == "listener":
+                        self.hinder_listener(extra)
 
             self.journal.write("outage")
             actions = {"failover": self.failover, "maxmemory": self.maxmemory, "disconnect": self.disconnect,

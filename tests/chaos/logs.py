@@ -99,6 +99,8 @@ class Event:
     key: str
     thread: str
     delay: float
+    size: int  # of its data
+    local_only: bool
     result: int | None = None  # of the publish call
     failure: str = ""  # its error message
     returned: float = inf
@@ -120,7 +122,7 @@ class Event:
 
     @property
     def accepted_for_redis(self) -> bool:
-        return self.accepted or self.result == EPARTIAL and not self.missed_redis
+        return not self.local_only and (self.accepted or self.result == EPARTIAL and not self.missed_redis)
 
     def missed(self, sub: Subscription) -> bool:
         """The message names a few subscriptions by their patterns, and counts the rest."""
@@ -518,9 +520,10 @@ class ProcessReader(Reader):
         if ABSENCE_WARNING in " ".join(words):
             self.process.first_absence = min(self.process.first_absence, self.at)
 
-    def on_publish(self, event_id: str, kind: str, event_type: str, key: str, thread: str, delay_ms: str) -> None:
-        self.run.events[event_id] = Event(event_id, self.process, self.at, kind, event_type, key, thread,
-                                          int(delay_ms) / 1000)
+    def on_publish(self, event_id: str, kind: str, event_type: str, key: str, thread: str, delay_ms: str,
+                   size: str = "0") -> None:
+        self.run.events[event_id] = Event(event_id, self.process, self.at, kind.removeprefix("local-"), event_type,
+                                          key, thread, int(delay_ms) / 1000, int(size), kind.startswith("local-"))
 
     def on_published(self, event_id: str, result: str) -> None:
         self.run.events[event_id].result, self.run.events[event_id].returned = int(result), self.at
@@ -564,6 +567,10 @@ class ProcessReader(Reader):
         if self.running[name, event_id]:
             call = self.running[name, event_id][0]
             call.attempt, call.fate, call.delay = int(attempt), fate, int(delay_ms) / 1000
+
+    def on_attempt(self, name: str, event_id: str, attempt: str) -> None:
+        if self.running[name, event_id]:
+            self.running[name, event_id][-1].attempt = int(attempt)
 
     def on_operate(self, group: str, step: str, limit: str) -> None:
         self.run.operations.append(Operation(self.process, group, step, int(limit), self.at))

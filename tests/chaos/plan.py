@@ -11,19 +11,23 @@ FIRST_OPERATIONS_SEED = 20000  # Lower seeds, which CI runs, lack the long fault
 PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "timer.due", "query.price"
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
 QUOTE, SHARED, RARE, COMMON, BULK = "quote.get", "image.resize", "alarm.raised", "meter.read", "stock.counted"
+SMALL_PRINT, LARGE_PRINT, PAGE = "card.ordered", "poster.ordered", "sheet.printed"
 # The types of each chain's stages, by the kind of its subscriptions.
 CHAINS = {kind: [f"chain.{kind}.{stage}" for stage in (1, 2, 3)] for kind in ("group", "claim", "durable", "leader")}
 TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE, SHARED, RARE, COMMON,
-         BULK, *(event_type for stages in CHAINS.values() for event_type in stages))
+         BULK, SMALL_PRINT, LARGE_PRINT, PAGE, *(event_type for stages in CHAINS.values() for event_type in stages))
 PATTERN, RARE_PATTERN, FORBIDDEN_PATTERN = "order.*", "alarm.*", "secret.*"
 JOB_PATTERNS = {RETRIED: "mail.*", OPERATED: "row.*", LIMITED: "file.*"}
 PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
-SHARERS = ("s1", "s2")
+SHARERS, PRINTER = ("s1", "s2"), "l1"
 ALL_STARTS = 99
 FAULT_SECONDS = 8
 LONG_OUTAGE_SECONDS, LONG_LAG_SECONDS, FAILING_SECONDS = 65, 5, 3.5
-# The number and size of the events that exceed the backlog of the subscription "bulk", and the default outbox.bytes.
-BACKLOG_FLOOD, OUTBOX_FLOOD = "1000 16", "50 900000"
+HINDERED_SECONDS, RELIEVED_SECONDS = 4, 4
+# The type, number and size of events that exceed the backlog of the subscription "bulk", and the default outbox.bytes.
+BACKLOG_FLOOD, OUTBOX_FLOOD = f"{BULK} 1000 16", f"{BULK} 50 900000"
+# Each of these exceeds the backlog of the subscription "listener". The pages of the last one exceed the reserve too.
+PAGE_FLOODS, RESERVE_FLOOD = (f"{SMALL_PRINT} 30 16", f"{PAGE} 60 16"), f"{LARGE_PRINT} 80 16"
 
 # The probability of each feature.
 FEATURES = {
@@ -194,6 +198,7 @@ class Planner:
         if self.draws("long-outage", 0.3):
             faults.insert(self.random.randint(1, len(faults)), Fault(outage, PAID, LONG_OUTAGE_SECONDS))
         self.add_consumer_faults(faults)
+        self.add_listener(faults, outage)
         # One partition could not hold these events. They come last, because they displace the failover window.
         if self.topology != "cluster" and self.draws("full-outbox", 0.5):
             faults.append(Fault(outage, BULK, 1, extras=[Fault("flood", "b1", how=OUTBOX_FLOOD)]))
@@ -205,6 +210,33 @@ class Planner:
         self.draws("downtime", 1)
         how, hours = self.pick("close", "kill"), self.random.choice((2, 72, 144))
         faults.insert(self.random.randint(1, len(faults)), Fault("downtime", seconds=0.7, how=how, step=hours * 3600))
+
+    def add_listener(self, faults: list[Fault], outage: str) -> None:
+        """A role of its own, because a stuck handler would take a thread from the other subscriptions of a role."""
+        self.draws("listener", 1)
+        role = self.roles[PRINTER] = Role({})
+        options, queue = self.random.choice((("deliver=workers key=all size=20", "-"), ("", "size=20")))
+        self.subscribe([PRINTER], "listener", PAGE, options, 0, "share", queue)
+        for name, event_type in ("print", SMALL_PRINT), ("print-large", LARGE_PRINT):
+            options, queue = self.random.choice((("", "-"), ("deliver=workers key=none", "-"), ("", "size=20")))
+            self.subscribe([PRINTER], name, event_type, f"group={name} retries=2 {options}", 0, name, queue)
+        role.commands = [self.sometimes_explicit(command) for command in role.commands]
+        role.commands += [f"flow event {SMALL_PRINT} 300 1 0", f"flow event {PAGE} 100 1 0"]
+        for how in "slow", "stuck":
+            faults.insert(self.random.randint(1, len(faults)), self.listener_fault(how, outage))
+
+    def listener_fault(self, how: str, outage: str) -> Fault:
+        """An outage begins before or after the overflow. The listener recovers in it, and must then get its events."""
+        floods = [RESERVE_FLOOD] * self.chance(0.7) + [*PAGE_FLOODS]
+        hindered = Fault("listener", PRINTER, HINDERED_SECONDS, how,
+                         extras=[Fault("flood", PRINTER, how=flood) for flood in floods])
+        relieved = Fault("listener", PRINTER, RELIEVED_SECONDS, "well")
+        first = self.pick("no outage", "overflow", "overflow", "outage")
+        if first == "outage":
+            return Fault(outage, PAGE, 1, extras=[hindered, relieved])
+        if first == "overflow":
+            hindered.extras.append(Fault(outage, PAGE, 2, extras=[relieved]))
+        return hindered
 
     def extend(self, faults: list[Fault]) -> None:
         if self.draws("group-requests", 0.4):

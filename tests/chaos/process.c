@@ -8,6 +8,8 @@
  *                 job (fail some with reasons), hang (exceed timeout=), count (only log the id),
  *                 share (obey "slow"), recover (fail the first attempts at some events),
  *                 forwardN (publish N follow-ups, whose type ends in the next digit),
+ *                 print (publish three small pages, and fail if a call does), print-large (the same
+ *                 with four large pages for this process only),
  *                 letter (log the event that a dead letter stands for), or
  *                 STEP,TYPE,FAN,BYTES,DEPTH (a step of tests/matrix; see struct step)
  *                 QUEUE: "-" for a handler, or the options of a queue, separated by commas; with
@@ -52,11 +54,13 @@
 
 #define RELAY_TYPE "order.relayed"
 #define QUERY_TYPE "query.price"
+#define PAGE_TYPE  "sheet.printed"
 
 enum { MAX_SUBS = 40, MAX_FLOWS = 16, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
 enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4, MOST_FAILURES = 4 };
 enum { MAX_THREADS = 10, MAX_BATCH = 16, RETURN_EVERY = 23, BURST_EVENTS = 20 };
 enum { FOLLOW_UP_BYTES = 1000, ITEM_BYTES = 16, SOON_MS = 300, NEVER_MS = 3600000 };
+enum { SMALL_PAGES = 3, LARGE_PAGES = 4, LARGE_PAGE_BYTES = 900000 };
 
 /*
  * For item 7, a step publishes the items 7.0 to 7.(fan - 1), unless its input has `depth` dots
@@ -201,8 +205,9 @@ static void on_report(evbus_event *event, int outcome, int error, int64_t receiv
 static void record_publish(const evbus_event *event, const char *kind, int delay_ms)
 {
     long thread = syscall(SYS_gettid);
-    record("publish %s %s %s %d %ld %d", evbus_event_id(event), kind, evbus_event_type(event),
-           number_of(event) % KEYS, thread == getpid() ? 0 : thread, delay_ms);
+    record("publish %s %s %s %d %ld %d %s", evbus_event_id(event), kind, evbus_event_type(event),
+           number_of(event) % KEYS, thread == getpid() ? 0 : thread, delay_ms,
+           evbus_event_attr(event, "size"));
 }
 
 static void record_result(const evbus_event *event, int result)
@@ -240,19 +245,38 @@ static void publish(const char *kind, const char *type, size_t size)
 }
 
 /* An event with a delivery report would not be a follow-up. Only ack=explicit needs the cause. */
+static int follow_up(const struct subscription *s, const evbus_event *input, const char *type,
+                     size_t size, int flags)
+{
+    evbus_event *event = new_event(type, size);
+    require(!s->explicit || evbus_event_set_cause(event, input) == 0, "setting the cause");
+    record_publish(event, flags & EVBUS_LOCAL_ONLY ? "local-follow-up" : "follow-up", 0);
+    record("follows %s %s %s", s->name, evbus_event_id(input), evbus_event_id(event));
+    int result = evbus_publish_event(bus, event, flags);
+    record_result(event, result);
+    evbus_event_unref(event);
+    return result;
+}
+
 static void forward(const struct subscription *s, const evbus_event *input)
 {
     char type[32];
     int length = snprintf(type, sizeof type, "%s", evbus_event_type(input));
     type[length - 1]++;
-    for (int left = atoi(s->action + strlen("forward")); left > 0; left--) {
-        evbus_event *event = new_event(type, FOLLOW_UP_BYTES);
-        require(!s->explicit || evbus_event_set_cause(event, input) == 0, "setting the cause");
-        record_publish(event, "follow-up", 0);
-        record("follows %s %s %s", s->name, evbus_event_id(input), evbus_event_id(event));
-        record_result(event, evbus_publish_event(bus, event, 0));
-        evbus_event_unref(event);
-    }
+    for (int left = atoi(s->action + strlen("forward")); left > 0; left--)
+        follow_up(s, input, type, FOLLOW_UP_BYTES, 0);
+}
+
+/* Large pages can use up the reserve. They stay local, or they would also fill the history. */
+static int print_pages(const struct subscription *s, const evbus_event *job)
+{
+    bool is_large = !strcmp(s->action, "print-large");
+    int result = 0;
+    record("attempt %s %s %d", s->name, evbus_event_id(job), evbus_event_attempt(job));
+    for (int left = is_large ? LARGE_PAGES : SMALL_PAGES; left > 0 && result >= 0; left--)
+        result = is_large ? follow_up(s, job, PAGE_TYPE, LARGE_PAGE_BYTES, EVBUS_LOCAL_ONLY)
+                          : follow_up(s, job, PAGE_TYPE, FOLLOW_UP_BYTES, 0);
+    return result < 0 ? result : 0;
 }
 
 static void reply_to(const evbus_event *request)
@@ -594,6 +618,8 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
         publish("event", RELAY_TYPE, 16);
     else if (!strncmp(s->action, "forward", strlen("forward")))
         forward(s, event);
+    else if (!strncmp(s->action, "print", strlen("print")))
+        result = print_pages(s, event);
     else if (!strcmp(s->action, "share"))
         work_slowly();
     else if (!strcmp(s->action, "reply"))

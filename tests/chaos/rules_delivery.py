@@ -5,14 +5,14 @@ from collections import Counter
 from collections.abc import Iterator
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_loss_excused, is_owed,
-                   is_promised, jumps, may_be_lost, met_setback, ordered_groups, overlaps, published_events,
-                   retention_passed, rollback_spans, rollbacks, setbacks, stream_of, survived, teams, was_trimmed)
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_local, is_loss_excused,
+                   is_owed, is_promised, jumps, may_be_lost, may_drop, met_setback, ordered_groups, overlaps,
+                   published_events, retention_passed, rollback_spans, rollbacks, setbacks, stream_of, survived, teams,
+                   was_trimmed)
 from logs import ACKED, EFULL, EPARTIAL, EVICTED, UNKNOWN, Call, Event, Gap, Position, Process, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
 IN_TRANSIT_SECONDS = 0.25  # A live message on a channel that the process has already can be that old.
-BLOCKED_TICKS = 30
 LEAVING_TICKS = 20
 LATE_SECONDS = 1.5
 
@@ -21,18 +21,14 @@ def unshared(run: Run) -> list[Subscription]:
     return [sub for sub in run.subs if sub.kind in ("plain", "from")]
 
 
-def is_local(sub: Subscription, event: Event) -> bool:
-    return sub.kind == "plain" and event.publisher is sub.process and event.kind == "event"
-
-
-def may_drop(sub: Subscription) -> bool:
-    return sub.options.get("full", "lag") != "lag"
+def is_ordered(call: Call) -> bool:
+    return call.event.kind == "event" or is_local(call.sub, call.event)
 
 
 def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
     """A subscription that ended early missed only the events that it skipped."""
     received = {call.event for call in sub.calls if call.begin < run.settled}
-    newest = {stream_of(sub, call.event): call.event.at for call in sub.calls if call.event.kind == "event"}
+    newest = {stream_of(sub, call.event): call.event.at for call in sub.calls if is_ordered(call)}
     complete = survived(run, sub.process) and sub.unsubscribed == inf
     for event in run.events.values():
         if event in received or not sub.matches(event) or event.cancelled:  # even if a rollback revives it
@@ -42,7 +38,8 @@ def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
         else:
             has_aged = sub.created > run.archived and event.id in run.archive
             replayed = sub.options.get("from") == "all" and event.id in run.stored and not has_aged
-            owed = is_owed(run, event) and (event.at > sub.confirmed or replayed)
+            refused = event.publisher is sub.process and event.missed(sub)
+            owed = is_owed(run, event) and (event.at > sub.confirmed or replayed) and not refused
         if owed and (complete or event.at < newest.get(stream_of(sub, event), 0)):
             yield event
 
@@ -51,8 +48,9 @@ def local_delivery(run: Run) -> Iterator[Finding]:
     """A local subscriber receives each accepted event, whatever the state of Redis."""
     for sub in unshared(run):
         for event in missed_events(run, sub):
-            # A stalled subscription reads the history, which may have lost the event.
-            diverted = "size" in sub.options and (rollbacks(run, event) or was_trimmed(run, event))
+            # In 0.16.0, a stalled subscription reads the history, which may have lost the event.
+            diverted = sub.process.released and "size" in sub.options and (
+                rollbacks(run, event) or was_trimmed(run, event))
             if is_local(sub, event) and not may_drop(sub) and not diverted:
                 yield Finding(f"{sub} missed {event.id}", [sub.process], event)
 
@@ -128,7 +126,7 @@ def order(run: Run) -> Iterator[Finding]:
         seen: set[Event] = set()
         newest: dict[tuple[str, ...], Call] = {}
         for call in calls_of(team):
-            if call.event in seen or call.event.kind != "event" or call.holds:  # Only the last retry in place counts.
+            if call.event in seen or not is_ordered(call) or call.holds:  # Only the last retry in place counts.
                 continue
             if (call.event.outcome == EVICTED or call.event.missed_redis) and call.sub.kind != "plain":
                 continue  # It is not in the history, so it does not wait for those that are.
@@ -164,20 +162,6 @@ def accepted_is_kept(run: Run) -> Iterator[Finding]:
         closed = publisher.closed < run.snapshot and not overlaps(rollback_spans(run), event.at, publisher.closed)
         if event.accepted_for_redis and (survived(run, publisher) or closed) and event.id not in run.stored:
             yield Finding(f"the history lacks {event.id}", [publisher], event)
-
-
-def partial_is_true(run: Run) -> Iterator[Finding]:
-    """EVBUS_EPARTIAL names only receivers that could be full, and they do not get the event."""
-    for event in run.events.values():
-        if event.result != EPARTIAL:
-            continue
-        publisher = event.publisher
-        named = [sub for sub in publisher.subs.values() if sub.matches(event) and event.missed(sub)]
-        could_fill = "outbox.events" in publisher.settings or overlaps(run.outages, event.at, event.returned)
-        if not (event.missed_redis or named) or event.reports or \
-                event.missed_redis and (event.id in run.stored or not could_fill) or \
-                named and all(any(call.sub is sub for call in event.calls) for sub in named):
-            yield Finding(f"{event.id} failed with: {event.failure}", [publisher], event)
 
 
 def stored_once(run: Run) -> Iterator[Finding]:
@@ -252,24 +236,16 @@ def may_abandon_recovery(process: Process, gap: Gap) -> bool:
 def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
     """A gap names something that happened."""
     first_outage = min((begin for begin, _ in run.outages), default=inf)
-    may_drop = any("outbox.events" in process.settings for process in run.processes.values())
+    has_small_outbox = any("outbox.events" in process.settings for process in run.processes.values())
     for process in run.processes.values():
         for gap in process.gaps:
             # "outage" also covers the time before the first connection.
             possible = {"trimmed": any(run.trims.values()), "rolled-back": first_outage < gap.at, "outage": True,
-                        "dropped": may_drop or may_repeat_refusal(run, gap),
+                        "dropped": has_small_outbox or may_repeat_refusal(run, gap),
                         "limit": may_abandon_recovery(process, gap),
                         "unkept": gap.pattern is not None and process.first_absence <= gap.at}
             if not possible.get(gap.cause):
                 yield Finding(f"{process.name} reported a gap with the cause {gap.cause}", [process])
-
-
-def publishing_never_blocks(run: Run) -> Iterator[Finding]:
-    """A publish call does not last three seconds in which the process runs."""
-    for event in run.events.values():
-        if event.returned - event.at > 1 and \
-                sum(event.at < at < event.returned for at in event.publisher.ticks) >= BLOCKED_TICKS:
-            yield Finding(f"publishing {event.id} blocked", [event.publisher], event)
 
 
 def leaves_old_master(run: Run) -> Iterator[Finding]:
@@ -353,34 +329,6 @@ def no_handler_after_close(run: Run) -> Iterator[Finding]:
         for call in sub.calls:
             if call.end > limit and (explicit or not sub.is_queue):
                 yield Finding(f"{sub} handled {call.event.id} after it had ended", [sub.process], call.event)
-
-
-def allowed_excess(run: Run, sub: Subscription) -> int:
-    """One event for each publishing thread, or all that a handler on the loop publishes."""
-    if sub.options.get("full", "lag") != "lag":
-        return 0
-    threads = [event.thread for event in run.events.values() if event.publisher is sub.process and sub.matches(event)]
-    on_loop = any(each.action == "relay" and each.options.get("deliver") == "loop"
-                  for each in sub.process.subs.values())
-    return len(threads if on_loop else set(threads))
-
-
-def memory_is_bounded(run: Run) -> Iterator[Finding]:
-    """No backlog exceeds its limit."""
-    for sub in run.subs:
-        default = 1000 if sub.options.keys() & {"group", "durable"} else 100_000
-        if sub.peak > int(sub.options.get("size", default)) + allowed_excess(run, sub):
-            yield Finding(f"{sub} queued {sub.peak} events", [sub.process])
-    for process in run.processes.values():
-        limit = int(process.settings.get("outbox.events", 100000))
-        # With drop-oldest, publishers may add an eighth until the loop has dropped the oldest.
-        slack = limit // 8 if process.settings.get("outbox.full") == "drop-oldest" else 0
-        slack += limit * len(process.overflows)  # Each such subscription may then fill the outbox by itself.
-        if rollback_spans(run) and any(event.kind == "follow-up" and event.publisher is process
-                                       for event in run.events.values()):
-            slack += limit  # Follow-ups cannot evict a failover window that is being resent.
-        if process.outbox_peak > limit + slack:
-            yield Finding(f"the outbox of {process.name} held {process.outbox_peak} events", [process])
 
 
 def refusals_are_reported(run: Run) -> Iterator[Finding]:

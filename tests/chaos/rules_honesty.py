@@ -8,7 +8,7 @@ from math import inf
 
 from facts import (Finding, calls_of, has_warned, members, overlaps, rollback_spans, rollbacks, survived, teams,
                    troubles_of)
-from logs import Call, Event, Process, Run, Span, Subscription
+from logs import EPARTIAL, Call, Event, Process, Run, Span, Subscription
 from rules_jobs import Team, is_calm, operations_on, stored_by, was_recorded
 
 Bounds = tuple[float, float]
@@ -57,6 +57,11 @@ def delivers_returns(sub: Subscription) -> bool:
     return sub.action in ("job", "hang") and not sub.is_queue
 
 
+def was_refused(call: Call) -> bool:
+    """Whether it found no room, so that its failure may be no attempt."""
+    return any(event.result == EPARTIAL for event in call.follow_ups)
+
+
 def outcome_bounds(run: Run, sub: Subscription) -> dict[str, Bounds]:
     """Its statistics "delivered" and "failed", and its share of the bus's "handled"."""
     if sub.action == "count":
@@ -65,7 +70,7 @@ def outcome_bounds(run: Run, sub: Subscription) -> dict[str, Bounds]:
     else:
         counted = [call for call in sub.calls if is_counted(call)]
         handled = sum(call.succeeded for call in counted), sum(call.succeeded for call in sub.calls)
-        failed = len(counted) - handled[0], len(sub.calls) - handled[1]
+        failed = sum(not call.succeeded and not was_refused(call) for call in counted), len(sub.calls) - handled[1]
         if "timeout" in sub.options:  # On a busy machine, any job may time out.
             failed = failed[0], len(sub.calls) + len(sub.returns)
             handled = max(0, len(counted) - sub.outcomes.get("failed", failed[1])), handled[1]

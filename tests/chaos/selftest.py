@@ -10,7 +10,7 @@ from unittest.mock import Mock, call as mock_call
 from faults import Injector
 from history import History
 from logs import parse_run
-from plan import make_plan
+from plan import RESERVE_FLOOD, make_plan
 from rules_honesty import METRICS
 from servers import Sentinel
 from verdict import RULES, judge
@@ -423,11 +423,26 @@ def unreported(result: int, message: str = "") -> list[str]:
             f"p.1 5 failed p.1:3 {message}", f"p.1 5 published p.1:3 {result}", *subscribe("p.1", "own", "", "u")]
 
 
+def page(number: int, at: float, size: int = 0, kind: str = "local-follow-up") -> list[str]:
+    return [f"p.1 {at} publish p.1:{number} {kind} u 0 7 0 {size}", f"p.1 {at} published p.1:{number} 1"]
+
+
+def heard(number: int, at: float, seconds: float = 0) -> list[str]:
+    return [f"p.1 {at} begin own p.1:{number} u - - 1", f"p.1 {at + seconds} end own p.1:{number} 0"]
+
+
+def pages(count: int) -> list[str]:
+    """Events of 1 MiB wait behind a stuck call."""
+    return [*page(9, 4), *heard(9, 4, 3),
+            *(line for number in range(10, 10 + count) for line in page(number, 4.5, 1 << 20) + heard(number, 7.5))]
+
+
 DEFAULTS = ["journal 0 defaults"]
 HANDLED_LOCALLY = ["p.1 5.1 begin own p.1:3 u - - 1", "p.1 5.1 end own p.1:3 0"]
 IN_HISTORY = ["journal 17.1 stored p.1:3 6000-3"]
 NOT_FOR_REDIS = unreported(-19, "the event was missed by Redis (the outbox is full)")
-NOT_FOR_OWN = unreported(-19, "the event was missed by the subscription to t.*, u (a full backlog)")
+REFUSED_BY_OWN = unreported(-19, "the event was missed by the subscription to t.*, u (a full backlog)")
+NOT_FOR_OWN = REFUSED_BY_OWN + pages(192)
 FULL_BACKLOG = subscribe("p.1", "own", "size=1") + call("p.1", 2.1, "own", 1) + call("p.1", 3.1, "own", 2)
 AGED = ["-stored p.1:1", "journal 4 snapshot", "journal 4 stored p.1:1 2000-1", "journal 4 stored p.1:2 3000-2",
         "journal 4.1 archive", "journal 5 trimmed 0 3000-2"]
@@ -456,8 +471,53 @@ DEFAULTS_CASES: list[tuple[str, list[str], str]] = [
     ("a call names no receiver", unreported(-19, "no room") + IN_HISTORY + HANDLED_LOCALLY, "partial-is-true"),
 ]
 
+
+def printed(at: float, count: int, result: int) -> list[str]:
+    return [f"w.1 {at} begin jobs p.1:3 j - - 1", f"w.1 {at} attempt jobs p.1:3 {count}",
+            f"w.1 {at + 0.1} end jobs p.1:3 {result}"]
+
+
+LISTENER = DEFAULTS + ["journal 0 partition u 0", *subscribe("p.1", "own", "size=2", "u")]
+TWO_PAGES = LISTENER + page(3, 4) + page(4, 4.1)
+OWN_READER = [line.replace(" u 0 none -", " u 0 none - from=all") for line in NOT_FOR_OWN]
+REFUSED_JOB = [line.replace(" none - ", " print - ").removesuffix(" timeout=600ms") for line in JOB] + \
+    printed(5, 1, -19)
+REFUSAL = ["journal 0 partition u 0", "journal 4.9 outage", "journal 5.5 repaired",
+           *(f"w.1 5.05 {line}" for line in ("publish w.1:1 follow-up u 0 0 0", "follows jobs p.1:3 w.1:1",
+                                             "failed w.1:1 the event was missed by Redis", "published w.1:1 -19"))]
+SLOW_CALL = LISTENER + page(3, 4) + page(4, 4.1) + ["-published p.1:4", "p.1 8 published p.1:4 1"] + heard(4, 8)
+ROOM_CASES: list[tuple[str, list[str], str]] = [
+    ("a listener gets its follow-ups", TWO_PAGES + heard(3, 4.2) + heard(4, 4.3), ""),
+    ("it gets them out of order", TWO_PAGES + heard(4, 4.2) + heard(3, 4.3), "order"),
+    ("it misses one", TWO_PAGES + heard(4, 4.2), "local-delivery"),
+    ("it is stuck", TWO_PAGES + heard(3, 4.2, 5) + heard(4, 9.3), ""),
+    ("it is idle in an outage", TWO_PAGES + heard(3, 4.2) + heard(4, 9.3) + ["journal 4 outage", "journal 9 repaired"],
+     "local-delivery-continues"),
+    ("it is idle without events", LISTENER + page(3, 4) + heard(3, 4.2) + page(4, 9) + heard(4, 9.3), ""),
+    ("its process is stopped", TWO_PAGES + heard(3, 4.2) + heard(4, 9.3) +
+     [f"-p.1 {tenth / 10} tick" for tenth in range(45, 90)], ""),
+    ("a stored follow-up is lost", LISTENER + page(3, 4, kind="follow-up") + heard(3, 4.2), "accepted-is-kept"),
+    ("a rollback takes a local event", [*subscribe("p.1", "own", "size=2"), *call("p.1", 2.1, "own", 1), *LOST,
+                                        *NO_WINDOW], "local-delivery"),
+    ("the reserve is full", LISTENER + pages(194) + ["p.1 19 counters own 0 194"], ""),
+    ("it overflows", LISTENER + pages(220), "memory-is-bounded"),
+    ("a stalled backlog uses it", subscribe("p.1", "own", "size=1") + call("p.1", 2.1, "own", 1)[:1] +
+     ["p.1 3.5 end own p.1:1 0", *call("p.1", 3.6, "own", 2), "p.1 19 counters own 0 3"], ""),
+    ("a call is refused beside a free reserve", REFUSED_BY_OWN + pages(180) + IN_HISTORY, "partial-is-true"),
+    ("a subscription with from= is refused", OWN_READER + IN_HISTORY, ""),
+    ("a call waits for a receiver that drains", SLOW_CALL + heard(3, 4, 2), ""),
+    ("it waits for a stalled one", SLOW_CALL + heard(3, 4, 3.9), "publishing-never-blocks"),
+    ("a refused job runs again", REFUSED_JOB + printed(6, 1, 0), ""),
+    ("that uses an attempt", REFUSED_JOB + printed(6, 2, 0), "healthy-jobs-survive"),
+    ("an outage may", REFUSED_JOB + printed(6, 2, 0) + ["journal 5.1 outage", "journal 5.5 repaired"], ""),
+    ("its failure is not counted", REFUSED_JOB + REFUSAL + printed(6, 1, 0) + outcomes("w.1", 1, 0), ""),
+    ("one without a refusal is not", REFUSED_JOB + printed(6, 1, 0) + outcomes("w.1", 1, 0), "counts-are-true"),
+    ("the job is buried", REFUSED_JOB + letter(1, "no room"), "healthy-jobs-survive"),
+]
+
 CASES: list[tuple[str, list[str], str]] = [
     *DEFAULTS_CASES,
+    *ROOM_CASES,
     *OPTION_CASES,
     *JOB_CASES,
     *HONESTY_CASES,
@@ -630,6 +690,8 @@ def main() -> bool:
         "a seed of check-chaos has chains": "chained" in make_plan(21).features,
         "a seed of check-chaos has a rare type": "summaries" in make_plan(100000045).features,
         "a seed of check-chaos fills the default outbox": "full-outbox" in make_plan(100000004).features,
+        "its listener uses up the reserve, and recovers in an outage": any(
+            RESERVE_FLOOD in str(fault) and "listener well" in str(fault) for fault in make_plan(100000004).faults),
         "the journal has what the old master trimmed": records_old_masters_trimming(),
     }
     for title, edits, rule in CASES:

@@ -9,6 +9,7 @@ import rules_delivery as delivery
 import rules_honesty as honesty
 import rules_jobs as jobs
 import rules_redis as redis
+import rules_room as room
 import rules_shared as shared
 import rules_sharing as sharing
 from facts import Finding, rollbacks
@@ -36,13 +37,14 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     *EVENTUAL_RULES, drains_when_idle, delivery.no_duplicates, delivery.order, delivery.stored_once,
     delivery.outcomes_are_reported, delivery.drops_are_counted, delivery.gaps_have_a_cause,
     delivery.counters_agree, delivery.leaves_old_master, delivery.nothing_from_before, delivery.rollbacks_are_reported,
-    delivery.publishing_never_blocks, delivery.requests_complete_once, delivery.no_handler_after_close,
-    delivery.memory_is_bounded, delivery.refusals_are_reported, delivery.events_are_intact, delivery.no_crash,
+    room.publishing_never_blocks, delivery.requests_complete_once, delivery.no_handler_after_close,
+    room.memory_is_bounded, delivery.refusals_are_reported, delivery.events_are_intact, delivery.no_crash,
     shared.checkpoint_duplicates, shared.work_duplicates, shared.key_exclusivity, shared.one_holder,
     shared.fencing_tokens, jobs.retries_keep_their_delay, jobs.attempts_are_counted, jobs.letters_tell_why,
     jobs.hung_jobs_time_out, jobs.pause_holds, jobs.purge_removes_backlog, jobs.limit_is_true, *RESTING_RULES,
     honesty.counts_are_true, honesty.stalled_is_not_healthy, honesty.conflicts_are_reported,
-    sharing.no_idling_beside_work, shared.retries_in_place, honesty.loss_reports_are_true, delivery.partial_is_true,
+    sharing.no_idling_beside_work, shared.retries_in_place, honesty.loss_reports_are_true, room.partial_is_true,
+    room.local_delivery_continues, room.healthy_jobs_survive,
 ]}
 
 
