@@ -76,9 +76,10 @@ FIXED = (
     "crawler/ordered/workers/defaults/redis-fills",  # a deadlock with a nearly empty outbox
     "stages/group/workers/publish-wait/long-input",  # idle workers
 )
-# A cell for each entry of exceptions.ini, which shows that the entry is still needed.
-EXCUSED = tuple(f"fan-out/{kind}/loop/{settings}/slow-subscriber"
-                for kind in ("group", "durable") for settings in ("publish-wait", "defaults"))
+# Calls that overflow a local backlog. The reserve takes their events, except with publish.wait: those cells show that
+# the entries of exceptions.ini are still needed.
+OVERFLOWING = tuple(f"fan-out/{kind}/loop/{settings}/slow-subscriber"
+                    for kind in ("group", "durable") for settings in ("publish-wait", "defaults"))
 
 Combination = tuple[tuple[int, str], ...]
 
@@ -159,7 +160,7 @@ def cover(size: int, seed: int, given: list[Cell]) -> Iterator[Cell]:
 
 def pairs() -> list[Cell]:
     fixed = [parse_cell(name) for name in FIXED]
-    return fixed + list(cover(2, 0, fixed)) + [parse_cell(name) for name in EXCUSED]
+    return fixed + list(cover(2, 0, fixed)) + [parse_cell(name) for name in OVERFLOWING]
 
 
 def triples(seed: int) -> Iterator[Cell]:
