@@ -170,7 +170,8 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
         return ""
     saveable, troubles = max(saveable_from(run, previous), held_until(team, previous)), troubles_of(run, holder)
     lapses = []
-    if overlaps(rollback_spans(run), previous.begin, call.begin):  # Saving the checkpoint again needs the lease.
+    # Saving the checkpoint again needs the lease. A holder that has lost it still finishes what it had received.
+    if overlaps(rollback_spans(run, PREFETCH_SECONDS), previous.begin, call.begin):
         lapses = without_lease(previous.sub)
         troubles += lapses
     if saveable < holder.closed < inf and holder.closing < replaced and \

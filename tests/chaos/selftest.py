@@ -110,6 +110,8 @@ TRIMMED_LATER = ["-plain p.1:1", gap(1, 2.5, "trimmed", at=3.8), *ROLLBACK, "jou
 UNOBSERVED = TRIMMED_LATER + ["journal 3.9 unobserved", "journal 4.1 replaced stop"]
 LEADER_REPEATS = ["journal 2.15 cut", "journal 3.6 silent", "journal 4 replaced kill"] + \
     closed("c.1", 8) + call("d.1", 9, "leader", 1, 8)
+LOST_NAME = ["journal 1.5 cut", "journal 1.9 silent", "journal 2 replaced kill", *call("d.1", 9, "durable", 2)]
+NAME_IN_USE = "c.1 3.2 log 2 c.1: t.*: durable: the name is in use by x-1, whose lease lasts another 5700 ms"
 LATE_REREAD_GAP = ["journal 2.15 outage", "journal 4.5 repaired",
                    gap(-55, 10, "rolled-back", at=12, pattern="t.*").replace("c.1", "d.1", 1)]
 
@@ -647,6 +649,8 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a leader could not save again", LEADER_REPEATS + [gained(3.9, 7, "lost")], ""),
     ("a leader kept losing its lease", LEADER_REPEATS + [
         gained(3.5, 7, "lost"), gained(4, 7), gained(6, 7, "lost"), gained(6.1, 7), gained(7.8, 7, "lost")], ""),
+    ("a durable finishes an event after a rollback took its lease", LOST_NAME + [NAME_IN_USE], ""),
+    ("it still had the lease", LOST_NAME, "checkpoint-duplicates"),
     ("a group repeats", call("d.1", 5, "group", 2), "work-duplicates"),
     ("a group repeats after a kill", killed("c.1", 3.6) + call("d.1", 5, "group", 2), ""),
     ("one key in two members", ["-group p.1:2"] + call("d.1", 2.15, "group", 2), "key-exclusivity"),
