@@ -44,14 +44,15 @@ test('handlers get events in order, one at a time, even if they take long', asyn
   assert.deepEqual(seen, [20, 'task.slow', 0, 'task.quick']);
 });
 
-test('what a slow loop has not taken waits in the library, within its limit', async () => {
+test('what a slow loop has not taken waits in the library, beyond its size', async () => {
   const numbers = [];
   const events = bus.subscribe('number', { size: 3 });
   for (let i = 0; i < 3; i++) bus.publish('number', i);
   await setTimeout(20);
-  assert.throws(() => bus.publish('number', 3), { code: 'EVBUS_EPARTIAL' });
-  for await (const { data } of events) if (numbers.push(data) === 3) break;
-  assert.deepEqual(numbers, [0, 1, 2]);
+  assert.equal(events.stats().queued, 3);
+  for (let i = 3; i < 8; i++) bus.publish('number', i);
+  for await (const { data } of events) if (numbers.push(data) === 8) break;
+  assert.deepEqual(numbers, [0, 1, 2, 3, 4, 5, 6, 7]);
 });
 
 test('leaving a plain loop does not drop the event that it has received', async () => {
@@ -192,15 +193,22 @@ test('a synchronous burst reaches a handler of the same process', async () => {
   assert.equal(handled, 5000);
 });
 
-test('a burst beyond the configured backlog throws and is logged', async () => {
+test('a burst beyond the reserve throws and is logged', async () => {
   const logger = recorder();
-  const small = new Bus({ 'queue.size': 1000 }, { logger });
-  let handled = 0;
-  small.on('row', () => handled++);
-  for (let i = 0; i < 1000; i++) small.publish('row', i);
-  assert.throws(() => small.publish('row', 1000), { code: 'EVBUS_EPARTIAL', message: /row/ });
+  const small = new Bus({ 'queue.size': 10, 'queue.bytes': '16KiB' }, { logger });
+  const seen = [];
+  const accepted = [];
+  small.on('row', ({ data }) => void seen.push(data));
+  const burst = () => {
+    for (let i = 0; i < 2000; i++) {
+      small.publish('row', i);
+      accepted.push(i);
+    }
+  };
+  assert.throws(burst, { code: 'EVBUS_EPARTIAL', message: /row/ });
   await small.close();
-  assert.equal(handled, 1000);
+  assert.ok(accepted.length > 20, `only ${accepted.length} events were accepted`);
+  assert.deepEqual(seen, accepted);
   assert.match(logger.lines.join(), /row/);
 });
 

@@ -152,12 +152,13 @@ for (const method of /** @type {const} */ (['publishWaiting', 'publishConfirmed'
     assert.deepEqual(seen, numbers);
   });
 
-  test(`by default, ${method}() reports a stalled backlog`, async () => {
-    const bus = new Bus({ 'bus.mode': 'local-only' });
+  test(`by default, ${method}() reports a used-up reserve`, async () => {
+    const bus = new Bus({ 'bus.mode': 'local-only', 'queue.bytes': '4KiB' });
     const { promise, resolve } = Promise.withResolvers();
     bus.on('row', () => promise, { size: 1 });
-    const calls = Array.from({ length: 50 }, () => bus[method]('row'));
+    const calls = Array.from({ length: 50 }, () => bus[method]('row', new Uint8Array(1000)));
     await Promise.allSettled(calls);
+    await calls[5]; // in the reserve
     await assert.rejects(calls[49], { code: 'EVBUS_EPARTIAL', message: /row/ });
     resolve();
     await bus.close();

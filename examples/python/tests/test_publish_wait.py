@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import threading
 import time
 import unittest
 from typing import Any, Callable, List
@@ -34,24 +35,31 @@ class Default(unittest.TestCase):
         self.assertEqual(sorted(seen, key=lambda number: number % 2), [*range(0, 300, 2), *range(1, 300, 2)])
 
     def test_calls_on_an_event_loop_do_not_wait_for_a_slow_handler(self) -> None:
-        async def burst(publish: Callable[[str], object]) -> None:
+        """Calls that waited for this handler would never use up the reserve."""
+
+        async def burst(publish: Callable[[str, bytes], object]) -> None:
             for _ in range(200):
-                publish("row")
+                publish("row", bytes(1000))
 
         for method in ("publish", "publish_report"):
-            with self.subTest(method), evbus.Bus("", bus_mode="local-only") as bus:
-                bus.subscribe("row", lambda event: time.sleep(0.05), size=1)
+            done = threading.Event()
+            with self.subTest(method), evbus.Bus("", bus_mode="local-only", queue_bytes="4KiB") as bus:
+                bus.subscribe("row", lambda event: done.wait(0.05), size=1)
                 with self.assertRaises(evbus.Error) as caught:
                     asyncio.run(burst(getattr(bus, method)))
+                done.set()
                 self.assertEqual(caught.exception.code, evbus.Code.EPARTIAL)
 
-    def test_apublish_reports_a_stalled_backlog(self) -> None:
+    def test_apublish_reports_a_used_up_reserve(self) -> None:
         async def main() -> List[Any]:
-            return await asyncio.gather(*[bus.apublish("row") for _ in range(50)], return_exceptions=True)
+            calls = [bus.apublish("row", bytes(1000)) for _ in range(50)]
+            return await asyncio.gather(*calls, return_exceptions=True)
 
-        with evbus.Bus("") as bus, bus.events("row", size=1):
+        with evbus.Bus("", queue_bytes="4KiB") as bus, bus.events("row", size=1):
             bus.publish("row")
-            self.assertEqual({refusal.code for refusal in asyncio.run(main())}, {evbus.Code.EPARTIAL})
+            results = asyncio.run(main())
+        self.assertEqual([result for result in results[:5] if isinstance(result, Exception)], [])
+        self.assertEqual({refusal.code for refusal in results[20:]}, {evbus.Code.EPARTIAL})
 
     def test_apublish_does_not_repeat_a_rejected_call(self) -> None:
         bus = evbus.Bus("unix:///nonexistent", outbox_events=1, outbox_full="reject")

@@ -18,7 +18,7 @@ def fill(subject: Driver) -> None:
 
 def publish_until_partial(subject: Driver, missed_by: str) -> List[str]:
     """Returns the ids of all calls, of which the last has failed."""
-    ids = numbered(20 * ROOM)
+    ids = numbered(40 * ROOM)
     for count, id in enumerate(ids, 1):
         status, *error = subject.answer(subject.send("publish", "row", "none", f"id={id}"))
         if status == "error":
@@ -29,13 +29,28 @@ def publish_until_partial(subject: Driver, missed_by: str) -> List[str]:
 
 
 @scenario("limits")
-def publish_reports_a_stalled_backlog(run: Run) -> None:
-    subject = run.subject("history.enabled=no", "workers=3")
+def burst_for_a_stalled_backlog_waits_in_the_reserve(run: Run) -> None:
+    subject = run.subject()
     subject.subscribe("stalled", "row", f"size={ROOM}")
-    subject.subscribe("roomy", "*")
+    subject.publish("row", ["first"], "@do=hold")
+    subject.started("stalled", 1)
+    burst = numbered(4 * ROOM)
+    for id in burst:
+        subject.do("publish", "row", "none", f"id={id}")
+    subject.do("open", "first")
+    same(subject.finished("stalled", 1 + len(burst)), ["first", *burst], "events")
+    same(subject.stat("stalled", "dropped"), 0, "dropped events")
+
+
+@scenario("limits")
+def publish_reports_a_used_up_reserve(run: Run) -> None:
+    subject = run.subject("history.enabled=no", "workers=3", "queue.bytes=16KiB")
+    subject.subscribe("stalled", "row", f"size={ROOM}")
+    subject.subscribe("roomy", "*", "bytes=16MiB")
     subject.publish("row", ["first"], "@do=hold")
     subject.started("stalled", 1)
     ids = ["first", *publish_until_partial(subject, "row")]
+    expect(len(ids) > 2 * ROOM, f"call {len(ids)} has failed, although the reserve had room")
     subject.do("open", "first")
     same(subject.finished("roomy", len(ids)), ids, "events of the other subscription")
     same(subject.finished("stalled", len(ids) - 1), ids[:-1], "events whose calls have succeeded")
