@@ -413,8 +413,9 @@ public:
     explicit bus(::evbus *owned) noexcept : raw_(owned) {}
     ::evbus *raw() const noexcept { return raw_.get(); }
 
-    /* Return EVBUS_SENT_* bits. They block while a full outbox or backlog drains. If one has
-     * stalled, the other receivers get the event, and they throw EVBUS_EPARTIAL. */
+    /* Return EVBUS_SENT_* bits. They block while a full outbox or backlog drains. If the outbox
+     * has stalled or the reserve is used up, the other receivers get the event, and they throw
+     * EVBUS_EPARTIAL. */
     int publish(const text &type, const text &json = nullptr) const
     {
         return checked(evbus_publish(raw(), type, json));
