@@ -44,16 +44,32 @@ static void free_if_empty(struct evb_excess *excess)
     excess->events = NULL;
 }
 
+/* Each backlog is charged for the event, so all but one get it back. */
+static void count_sharer(const struct evb_excess *excess, evbus_event *event)
+{
+    if (atomic_fetch_add(&event->excesses, 1) != 0)
+        atomic_fetch_sub(excess->used, event->size);
+}
+
+static void uncount_sharer(const struct evb_excess *excess, evbus_event *event)
+{
+    if (atomic_fetch_sub(&event->excesses, 1) != 1)
+        atomic_fetch_add(excess->used, event->size);
+}
+
 /* Without memory for the list, the backlog takes the event. */
 int evb_excess_push(struct evb_excess *excess, struct evb_fill own, struct evb_fifo_item item,
-                    void (*drop)(struct evb_fifo_item *item))
+                    void (*drop)(struct evb_fifo_item *item), struct evb_metrics *metrics)
 {
     if (!excess->events) {
         if (!evb_fill_is_full(&own) || !(excess->events = evb_alloc(sizeof *excess->events)))
             return -1;
         evb_fifo_init(excess->events, INT64_MAX, INT64_MAX, EVB_FULL_DROP_NEWEST, drop);
+        excess->used = &metrics->reserve_used;
     }
     int dropped = evb_fifo_append(excess->events, item);
+    if (!dropped)
+        count_sharer(excess, item.event);
     free_if_empty(excess);
     return dropped;
 }
@@ -63,6 +79,7 @@ bool evb_excess_pop(struct evb_excess *excess, struct evb_fifo_item *item)
     if (!excess->events)
         return false;
     evb_fifo_pop(excess->events, item, 1);
+    uncount_sharer(excess, item->event);
     free_if_empty(excess);
     return true;
 }
@@ -81,6 +98,7 @@ int evb_excess_refill(struct evb_excess *excess, struct evb_fill own, evb_append
         return 0;
 
     int moved = 0, dropped = 0;
+    excess->has_turn = true;
     for (struct evb_fifo_item item; excess->events;) {
         const struct evb_chunk *oldest = excess->events->oldest;
         own.events++;
@@ -97,24 +115,47 @@ int evb_excess_refill(struct evb_excess *excess, struct evb_fill own, evb_append
 /* A reader waits for a half-empty backlog, which a refill would always take from it. */
 bool evb_excess_lets_read(const struct evb_excess *excess, struct evb_fill own, bool is_starved)
 {
-    return evb_fill_is_well(&own) || (excess->events && !is_starved && leaves_a_quarter(own));
+    return evb_fill_is_well(&own) ||
+           (excess->events && (excess->has_turn || (!is_starved && leaves_a_quarter(own))));
+}
+
+bool evb_excess_take_turn(struct evb_excess *excess)
+{
+    bool has_turn = excess->events && excess->has_turn;
+    excess->has_turn = false;
+    return has_turn;
+}
+
+struct selection {
+    const struct evb_excess *excess;
+    const struct evb_withdrawal *which;
+};
+
+static bool select_and_uncount(evbus_event *event, void *user)
+{
+    const struct selection *selection = user;
+    bool is_selected = selection->which->selects(event, selection->which->user);
+    if (is_selected)
+        uncount_sharer(selection->excess, event);
+    return is_selected;
 }
 
 int64_t evb_excess_withdraw(struct evb_excess *excess, const struct evb_withdrawal *which)
 {
     if (!excess->events)
         return 0;
-    int64_t count = evb_fifo_withdraw(excess->events, which);
+    struct selection selection = {excess, which};
+    int64_t count = evb_fifo_withdraw(
+        excess->events, &(struct evb_withdrawal){which->sub, select_and_uncount, &selection});
     free_if_empty(excess);
     return count;
 }
 
 void evb_excess_fini(struct evb_excess *excess, struct evb_metrics *metrics)
 {
-    if (excess->events) {
-        evb_fifo_fini(excess->events);
-        free_if_empty(excess);
-    }
+    void (*drop)(struct evb_fifo_item *item) = excess->events ? excess->events->drop : NULL;
+    for (struct evb_fifo_item item; drop && evb_excess_pop(excess, &item);)
+        drop(&item);
     evb_excess_update(excess, (struct evb_fill){.max_events = 1, .max_bytes = 1}, metrics);
 }
 

@@ -2,7 +2,8 @@
  * reserve.h - the local events that a backlog holds beyond its limits, its excess.
  *
  * The excesses of a bus's backlogs share its reserve, whose limit bus/pace.c enforces. Their events
- * wait in a list behind the backlog, so that requests and remote events still find room there.
+ * wait in a list behind the backlog, so that requests and remote events still find room there. An
+ * event in several such lists is charged once.
  * Any thread. Lock: the backlog's.
  */
 #ifndef EVB_RESERVE_H
@@ -12,6 +13,8 @@
 struct evb_excess {
     /* under lock */
     struct evb_fifo *events; /* owned; NULL: none waits behind the backlog */
+    _Atomic int64_t *used;   /* with `events`, borrowed: the bus's `reserve_used` */
+    bool has_turn;           /* no remote event has come since the last refill */
     int64_t bytes;           /* counted in the bus's `reserve_used` */
 
     /* atomic, and written under lock: it is full or has `events`, and counts in `full_backlogs` */
@@ -49,7 +52,7 @@ bool evb_excess_update(struct evb_excess *excess, struct evb_fill total,
  * item's references. Returns the number of dropped events, 0 or 1; -1: the event belongs into the
  * backlog, and nothing has happened. `drop` is as for evb_fifo_init(). */
 int evb_excess_push(struct evb_excess *excess, struct evb_fill own, struct evb_fifo_item item,
-                    void (*drop)(struct evb_fifo_item *item));
+                    void (*drop)(struct evb_fifo_item *item), struct evb_metrics *metrics);
 /* If the backlog is half empty, refills it to three quarters, with at least one event. Returns the
  * number of events that were dropped for lack of memory. */
 int evb_excess_refill(struct evb_excess *excess, struct evb_fill own, evb_append_fn *append,
@@ -57,6 +60,9 @@ int evb_excess_refill(struct evb_excess *excess, struct evb_fill own, evb_append
 /* Whether a reader of the history may add events to the backlog. `is_starved`: it has found no room
  * since the backlog was last half empty. */
 bool evb_excess_lets_read(const struct evb_excess *excess, struct evb_fill own, bool is_starved);
+/* Whether a remote event is the first since a refill. It then needs no room, because the refill may
+ * have left too little. */
+bool evb_excess_take_turn(struct evb_excess *excess);
 bool evb_excess_pop(struct evb_excess *excess, struct evb_fifo_item *item); /* false: none */
 /* As evb_fifo_withdraw(). */
 int64_t evb_excess_withdraw(struct evb_excess *excess, const struct evb_withdrawal *which);

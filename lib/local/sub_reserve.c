@@ -50,7 +50,7 @@ int evb_sub_reserve(evbus_sub *sub, evbus_event *event, unsigned how)
     pthread_mutex_lock(&sub->lock);
     if (atomic_load(&sub->state) == EVB_SUB_LIVE)
         dropped = evb_excess_push(&sub->excess, evb_sub_local_fill(sub),
-                                  (struct evb_fifo_item){.event = event}, drop_item);
+                                  (struct evb_fifo_item){.event = event}, drop_item, sub->metrics);
 
     if (dropped == 0) {
         int64_t events = evb_sub_fill(sub).events;

@@ -270,6 +270,8 @@ bool evb_claim_hold(evbus_sub *sub, evbus_event *event, unsigned how)
     evb_list_init(&gone);
     pthread_mutex_lock(&sub->lock);
     bool again = how & EVB_MAY_LAG && size <= evb_sub_fill(sub).max_bytes;
+    if (again && evb_excess_take_turn(&sub->excess))
+        how |= EVB_ADMITTED;
     bool good = claim && make_room(claims, size, how, &gone);
     if (good) {
         enter(claim, EVB_CLAIM_FRESH, &claims->fresh);

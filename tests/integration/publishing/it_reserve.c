@@ -66,10 +66,15 @@ static int check_order(evbus_sub *, evbus_event *event, void *)
 static const struct {
     const char *limits, *options; /* limits NULL: a handler */
 } setups[] = {
-    {NULL, "size=12 deliver=workers"},         {"size=12", NULL}, {"size=12", "ack=explicit"},
-    {NULL, "size=12 deliver=workers claim=c"}, {NULL, "size=12"},
+    {NULL, "size=12 deliver=workers"},
+    {"size=12", NULL},
+    {"size=12", "ack=explicit"},
+    {NULL, "size=12 deliver=workers claim=c"},
+    {NULL, "size=12"},
+    {NULL, "size=1 deliver=workers"},
+    {"size=1", NULL},
 };
-enum { WORKERS, QUEUE, EXPLICIT, CLAIM, LOOP, SETUPS };
+enum { WORKERS, QUEUE, EXPLICIT, CLAIM, LOOP, TINY_WORKERS, TINY_QUEUE, SETUPS };
 
 static void open_stalled(int setup)
 {
@@ -277,7 +282,8 @@ START_TEST(backlogs_share_three_times_queue_bytes)
     int accepted = count_accepted("a");
     ck_assert_msg(accepted > 90 && accepted < 110, "%d events", accepted);
     ck_assert_int_eq(neighbour, accepted + 1);
-    ck_assert_int_eq(count_accepted("b"), 1);
+    int rest = count_accepted("b"); /* a sixteenth */
+    ck_assert_msg(rest >= 5 && rest <= 9, "%d events", rest);
 
     for (int i = 0; i < 10; i++) {
         evbus_event *event = must_take(first);
@@ -285,11 +291,34 @@ START_TEST(backlogs_share_three_times_queue_bytes)
         evbus_event_unref(event);
     }
     int freed = count_accepted("b");
-    ck_assert_msg(freed >= 9 && freed <= 11, "%d events", freed);
+    ck_assert_msg(freed >= 8 && freed <= 11, "%d events", freed);
 
     evbus_unsubscribe(hoarder);
     evbus_queue_free(first);
-    ck_assert_int_gt(count_accepted("b"), 80);
+    ck_assert_int_gt(count_accepted("b"), 70);
+}
+END_TEST
+
+/* The second round shows that the charge has returned to zero. */
+START_TEST(event_in_several_backlogs_counts_once)
+{
+    enum { QUEUES = 4 };
+    bus = bus_with("queue.bytes", "1MiB", NULL);
+    for (int round = 0; round < 2; round++) {
+        evbus_queue *queues[QUEUES];
+        evbus_sub *subs[QUEUES];
+        for (int i = 0; i < QUEUES; i++) {
+            queues[i] = evbus_queue_open(bus, "size=1");
+            subs[i] = evbus_queue_subscribe(queues[i], "a", i % 2 ? "ack=explicit" : NULL, 0);
+        }
+        int accepted = count_accepted("a");
+        ck_assert_msg(accepted > 90 && accepted < 110, "%d events", accepted);
+
+        for (int i = 0; i < QUEUES; i++) {
+            evbus_unsubscribe(subs[i]);
+            evbus_queue_free(queues[i]);
+        }
+    }
 }
 END_TEST
 
@@ -422,7 +451,7 @@ END_TEST
 /* The handler takes one event for each round trip, so the reader has time to fill the backlog. */
 START_TEST(history_and_reserve_take_turns)
 {
-    open_stalled(_i);
+    open_stalled((int[]){WORKERS, QUEUE, EXPLICIT, TINY_WORKERS, TINY_QUEUE}[_i]);
     remote = server_bus(server, NULL);
     publish(EACH, EVBUS_NO_WAIT);
     for (int i = 0; i < EACH; i++)
@@ -550,6 +579,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, reserved_events_that_nobody_takes_are_counted, 120, 2);
     suite_add(suite, NULL, batches_are_reserved, 120);
     suite_add_loop(suite, NULL, backlogs_share_three_times_queue_bytes, 120, 4);
+    suite_add(suite, NULL, event_in_several_backlogs_counts_once, 120);
     suite_add_loop(suite, NULL, prefetching_backlog_has_the_ordinary_limits_for_local_events, 120,
                    2);
     suite_add_loop(suite, NULL, backlog_admits_one_event_for_each_that_it_finishes, 120, 2);
@@ -557,7 +587,7 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, time_without_calls_does_not_count_towards_a_stall, 120);
     suite_add(suite, NULL, job_waits_for_the_other_threads_of_its_pool, 120);
     suite_add_loop(suite, NULL, remote_events_are_admitted_by_the_backlogs_own_fill, 120, LOOP);
-    suite_add_loop(suite, NULL, history_and_reserve_take_turns, 120, CLAIM);
+    suite_add_loop(suite, NULL, history_and_reserve_take_turns, 120, 5);
     suite_add_loop(suite, NULL, slow_receiver_sets_the_pace_of_jobs, 120, 4);
     suite_add(suite, NULL, jobs_do_not_pause_before_the_last_quarter, 120);
     suite_add(suite, NULL, abandoned_queue_pauses_jobs_once, 120);
