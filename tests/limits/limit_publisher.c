@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 enum { OUTBOX_EVENTS = 100000, OUTBOX_BYTES = 64 * MIB, QUEUE_BYTES = 64 * MIB };
+enum { RESERVE_BYTES = 3 * QUEUE_BYTES, RESERVED_SMALL_EVENTS = 4 * 80000 /* with the backlog */ };
 
 static struct server *server;
 static struct link uplink; /* the publisher's; the subscriber connects directly */
@@ -100,7 +101,7 @@ START_TEST(is_faster_than_its_own_handler)
 }
 END_TEST
 
-/* The backlog overflows while its handler hangs, and the history has the rest. */
+/* The backlog overflows while its handler hangs, and the reserve has the rest. */
 START_TEST(own_handler_stalls)
 {
     struct tally local = {.handler_us = HANDLER_US / 3};
@@ -108,7 +109,7 @@ START_TEST(own_handler_stalls)
     start(NULL);
     evbus_queue *queue = evbus_queue_open(source.bus, NULL);
     evbus_sub *sub = must_confirm(evbus_queue_subscribe(queue, "price.*", NULL, 0));
-    source_publish(&source, 2 * OUTBOX_EVENTS);
+    source_publish(&source, NEAR(RESERVED_SMALL_EVENTS));
 
     for (int i = 0; i < source.count; i++) {
         evbus_event *event = must_take(queue);
@@ -140,7 +141,7 @@ START_TEST(memory_is_bounded_and_drops_are_reported)
         accepted += source_try(&source) > 0;
     long grown_kib = process_peak_kib() - before_kib;
     printf("figure: the process grew by %ld KiB\n", grown_kib);
-    ck_assert_int_lt(grown_kib, (OUTBOX_BYTES + QUEUE_BYTES) / 1024 * 5 / 4);
+    ck_assert_int_lt(grown_kib, (OUTBOX_BYTES + QUEUE_BYTES + RESERVE_BYTES) / 1024 * 5 / 4);
     ck_assert_int_ge(accepted, NEAR(OUTBOX_SMALL_EVENTS));
 
     link_restore(&uplink);
