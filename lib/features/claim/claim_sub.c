@@ -475,12 +475,17 @@ static bool ask_for(struct evb_claim *claim)
     return false;
 }
 
-/* The next event that is due or new, if the window has room; it becomes ASKED. */
+/* The next event that is due or new, if the window has room; it becomes ASKED. After a pause that
+ * found no room, new ones go first: they may not need it. */
 static struct evb_claim *take_next(struct evb_claim_sub *claims, int64_t now_ms)
 {
     if (!has_room(claims))
         return NULL;
-    struct evb_claim *claim = evb_claim_take_due(claims, now_ms);
+    struct evb_claim *claim = NULL;
+    if (atomic_load(&claims->sub->extra->flow->is_stuck))
+        claim = evb_claim_take(claims, &claims->fresh, EVB_CLAIM_ASKED);
+    if (!claim)
+        claim = evb_claim_take_due(claims, now_ms);
     return claim ? claim : evb_claim_take(claims, &claims->fresh, EVB_CLAIM_ASKED);
 }
 

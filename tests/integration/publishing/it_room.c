@@ -491,6 +491,19 @@ START_TEST(ignored_receiver_does_not_stop_the_subscription)
 }
 END_TEST
 
+/* The other inputs arrive when the pauses are long enough to release their claims. */
+START_TEST(failing_input_does_not_keep_later_ones_from_trying)
+{
+    work = fail_the_first_input;
+    start(workers[overtaking[_i]], open_with_full_reserve());
+    send_inputs(0, 1);
+    expect_count(&failures, 3, SOON);
+    send_inputs(1, INPUTS);
+    expect_count(&done, INPUTS - 1, SOON);
+    stop();
+}
+END_TEST
+
 static int ignore_refusal_for_other(evbus_event *input)
 {
     int rc = publish_some(input, 1);
@@ -1005,6 +1018,8 @@ int main(int argc, char **argv)
     suite_add(suite, "poison", job_that_fails_for_its_own_reason_is_still_buried, 60);
     suite_add_loop(suite, "optional", ignored_receiver_does_not_stop_the_subscription, 60,
                    2 * EVB_COUNT(overtaking));
+    suite_add_loop(suite, "later", failing_input_does_not_keep_later_ones_from_trying, 60,
+                   EVB_COUNT(overtaking));
     suite_add_loop(suite, "unrelated", ignored_refusal_costs_no_unrelated_input, 60, 2);
     suite_add(suite, "burst", burst_of_another_publisher_costs_no_input, 60);
     suite_add(suite, "pull", pull_of_several_jobs_gets_smaller, 60);
