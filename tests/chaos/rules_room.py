@@ -43,8 +43,9 @@ def local_delivery_continues(run: Run) -> Iterator[Finding]:
             continue
         end = min(sub.unsubscribed, sub.process.closing, sub.process.ended)
         waits = [(event, begin) for event, begin in local_waits(run, sub) if is_local(sub, event) and begin < end]
-        busy_until = accumulate((call.end for call in sub.calls), max)
-        for first, last in zip([sub.created, *busy_until], (call.begin for call in sub.calls)):
+        ends: list[float] = [sub.created, *(call.end for call in sub.calls)]
+        idle_since: Iterator[float] = accumulate(ends, max)
+        for first, last in zip(idle_since, (call.begin for call in sub.calls)):
             if count_between(sub.process.ticks, first, last) < BLOCKED_TICKS:
                 continue
             oldest = next((event for event, begin in waits if begin >= last), None)
