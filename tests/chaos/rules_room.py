@@ -84,8 +84,9 @@ def publishing_never_blocks(run: Run) -> Iterator[Finding]:
 
 
 def may_lack_reserve(waits: list[Wait], event: Event) -> bool:
+    """A backlog leaves a sixteenth of the reserve to the others."""
     return sum(other.size + EVENT_OVERHEAD for other, begin in waits
-               if other.at <= event.returned and begin >= event.at) >= RESERVE_BYTES
+               if other.at <= event.returned and begin >= event.at) >= RESERVE_BYTES * 15 // 16
 
 
 def partial_is_true(run: Run) -> Iterator[Finding]:

@@ -505,7 +505,7 @@ ROOM_CASES: list[tuple[str, list[str], str]] = [
     ("it overflows", LISTENER + pages(220), "memory-is-bounded"),
     ("a stalled backlog uses it", subscribe("p.1", "own", "size=1") + call("p.1", 2.1, "own", 1)[:1] +
      ["p.1 3.5 end own p.1:1 0", *call("p.1", 3.6, "own", 2), "p.1 19 counters own 0 3"], ""),
-    ("a call is refused beside a free reserve", REFUSED_BY_OWN + pages(180) + IN_HISTORY, "partial-is-true"),
+    ("a call is refused beside a free reserve", REFUSED_BY_OWN + pages(170) + IN_HISTORY, "partial-is-true"),
     ("a subscription with from= is refused", OWN_READER + IN_HISTORY, ""),
     ("a call waits for a receiver that drains", SLOW_CALL + heard(3, 4, 2), ""),
     ("it waits for a stalled one", SLOW_CALL + heard(3, 4, 3.9), "publishing-never-blocks"),
