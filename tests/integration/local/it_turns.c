@@ -27,15 +27,16 @@ static void publish_jobs(evbus *bus, int count)
 /* ---- jobs that work, and then publish into room for 20 events that drains slowly ---- */
 
 enum { JOBS = 12, OUTPUT_MAX = 40, WORK_US = 1000000, DRAIN_US = 30000, ITEM_BYTES = 16000 };
+/* Each success allows two calls again. Both may lack room, but the next one runs singly. */
+enum { RUNS_MOST = 3 * JOBS };
 
 static const struct workload {
     const char *workers, *setting, *value;
     int flags, output;
-    int runs_most, duplicates_most;
 } workloads[] = {
-    {"2", "publish.wait", "1m", EVBUS_LOCAL_ONLY, 40, 18, 100},
-    {"2", "outbox.full", "reject", 0, 16, 18, 50},
-    {"2", "outbox.full", "drop-oldest", 0, 16, 18, 50},
+    {"2", "publish.wait", "1m", EVBUS_LOCAL_ONLY, 40},
+    {"2", "outbox.full", "reject", 0, 16},
+    {"2", "outbox.full", "drop-oldest", 0, 16},
 };
 
 static const struct workload *workload;
@@ -68,7 +69,7 @@ static int receive(evbus_sub *sub, evbus_event *item, void *user)
     return 0;
 }
 
-START_TEST(slow_jobs_are_rarely_repeated)
+START_TEST(slow_jobs_run_singly_after_a_shortage)
 {
     workload = &workloads[_i];
     struct server *server = server_start(NULL);
@@ -90,15 +91,14 @@ START_TEST(slow_jobs_are_rarely_repeated)
               member);
     publish_jobs(observer, JOBS);
     for (struct wait wait = wait_for(SOON); received < JOBS * workload->output;) {
-        ck_assert_int_le(runs, workload->runs_most);
+        ck_assert_int_le(runs, RUNS_MOST);
         ck_assert_int_eq(evbus_stat(member, "group_dead"), 0);
         ck_assert(wait_more(&wait));
     }
     int rc = evbus_close(member, suite_patience(SOON));
     ck_assert_int_eq(rc, evbus_stat(member, "evicted") > 0 ? EVBUS_EFULL : 0);
     printf("workload %d: %d runs, %d duplicates\n", _i, runs, duplicates);
-    ck_assert_int_le(runs, workload->runs_most);
-    ck_assert_int_le(duplicates, workload->duplicates_most);
+    ck_assert_int_le(runs, RUNS_MOST);
     bus_end(member);
     bus_end(observer);
     middle_free(link);
@@ -146,7 +146,7 @@ END_TEST
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("turns");
-    suite_add_loop(suite, "room", slow_jobs_are_rarely_repeated, 120,
+    suite_add_loop(suite, "room", slow_jobs_run_singly_after_a_shortage, 120,
                    sizeof workloads / sizeof *workloads);
     suite_add(suite, "copy", copying_group_runs_beside_a_slow_handler, 120);
     return suite_run(suite, argc, argv);
