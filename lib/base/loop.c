@@ -104,6 +104,13 @@ static void run_rounds(struct evb_loop *loop)
     }
 }
 
+void evb_loop_run_round(struct evb_loop *loop)
+{
+    loop->late = loop->crowded = false;
+    atomic_store_explicit(&loop->begun_ms, evb_clock_rough_ms(), memory_order_relaxed);
+    run_jobs(loop);
+}
+
 static _Thread_local struct {
     int loops;           /* that are in a turn on this thread */
     unsigned generation; /* of forks: a child's thread runs none of its parent's loops */

@@ -70,6 +70,7 @@ void evb_loop_join(struct evb_loop *loop); /* own: waits for the thread */
  * the caller's base, that calls it when this round is over. On the loop. */
 void evb_loop_stop_alone(struct evb_loop *loop, void (*gone)(void *user), void *user);
 void evb_loop_run_rest(struct evb_loop *loop); /* after the end: what was posted too late */
+void evb_loop_run_round(struct evb_loop *loop); /* for nested.h: the jobs, and idle() */
 bool evb_loop_has_rest(const struct evb_loop *loop);
 /* Nobody may be inside evb_loop_post() any more, not even for the job that led here. */
 void evb_loop_fini(struct evb_loop *loop);

@@ -5,11 +5,13 @@
  * This runs as late as possible, so that the program's exit hooks and destructors can still use and
  * close their buses. Its objects are gone by then, so the buses are muted first: they call no
  * handler, callback or log function any more. exit() may have been called by a signal handler, so
- * this thread allocates nothing and waits for no lock.
+ * this thread allocates nothing and waits for no lock. The exception is a handler on a bus's own
+ * thread, which blocks signals: if it has called exit(), this thread must run that bus's loop.
  */
 #include "bus/exit.h"
 #include "base/clock.h"
 #include "base/ending.h"
+#include "base/nested.h"
 #include "base/plural.h"
 #include "bus/drops.h"
 #include "bus/last_send.h"
@@ -18,10 +20,11 @@
 #include <poll.h>
 #include <unistd.h>
 
-struct pass {          /* over all buses */
-    bool is_tls_only;  /* it leaves out the others */
-    int64_t waited_ms; /* by this exit so far */
-    bool found;        /* a bus that the exit has to wait for */
+struct pass {                /* over all buses */
+    bool is_tls_only;        /* it leaves out the others */
+    int64_t waited_ms;       /* by this exit so far */
+    bool found;              /* a bus that the exit has to wait for */
+    struct evb_loop *nested; /* that this thread has to run, or NULL */
 };
 
 static int64_t waited_ms; /* by the earlier steps of the exit */
@@ -51,10 +54,22 @@ static struct evbus *select_bus(struct evb_ahead *ahead, const struct pass *pass
     return !pass->is_tls_only || uses_tls(bus) ? bus : NULL;
 }
 
-/* The loop cannot send while its own thread is exiting. */
+/* Other callbacks interrupt the loop in the middle of its work, and the program's base has the
+ * program's events. */
+static bool is_in_handler_on_loop(const struct evbus *bus)
+{
+    return bus->loop.own && evb_loop_turns_here(&bus->loop) && evb_thread_known &&
+           evb_thread_known->handling;
+}
+
+static bool can_run_loop(const struct evbus *bus)
+{
+    return !evb_loop_is_here(&bus->loop) || is_in_handler_on_loop(bus);
+}
+
 static bool must_send(struct evbus *bus, const struct pass *pass)
 {
-    return has_server(bus) && !bus->owner && !evb_loop_is_here(&bus->loop) &&
+    return has_server(bus) && !bus->owner && can_run_loop(bus) &&
            evb_last_send_limit_ms(bus) > pass->waited_ms && evb_last_send_has_events(bus) &&
            !(uses_tls(bus) && evb_ending_is_shut());
 }
@@ -66,16 +81,25 @@ static void find_unsent(struct evb_ahead *ahead, void *user)
     pass->found = pass->found || (bus && must_send(bus, pass));
 }
 
+static void mute(struct evbus *bus)
+{
+    atomic_fetch_or(&bus->metrics.watches, EVB_WATCH_MUTED);
+    if (calls_log_function(bus))
+        atomic_store(&bus->log.level, 0);
+}
+
+/* Before OpenSSL's cleanup, older hooks have yet to run, and may close the bus. */
 static void mute_and_send(struct evb_ahead *ahead, void *user)
 {
-    const struct pass *pass = user;
+    struct pass *pass = user;
     struct evbus *bus = select_bus(ahead, pass);
     if (!bus)
         return;
 
-    atomic_fetch_or(&bus->metrics.watches, EVB_WATCH_MUTED);
-    if (calls_log_function(bus))
-        atomic_store(&bus->log.level, 0);
+    if (!pass->is_tls_only || is_in_handler_on_loop(bus))
+        mute(bus);
+    if (must_send(bus, pass) && is_in_handler_on_loop(bus))
+        pass->nested = &bus->loop;
     if (must_send(bus, pass))
         evb_last_send_start(bus, evb_last_send_limit_ms(bus) - pass->waited_ms, NULL);
 }
@@ -104,6 +128,8 @@ static void send_all(bool is_tls_only)
     int64_t since_ms = evb_clock_mono_ms() - waited_ms;
     evb_ahead_try_each(mute_and_send, &pass);
     while (any_bus(find_sending, &pass)) {
+        if (pass.nested)
+            evb_nested_turn(pass.nested);
         poll(NULL, 0, 1);
         pass.waited_ms = evb_clock_mono_ms() - since_ms;
     }
@@ -124,9 +150,9 @@ static void report_unsent(struct evb_ahead *ahead, void *pass)
         evb_log(&bus->log, EVB_LOG_LOSS,
                 "%lld %s unconfirmed when the process exited, and may not have reached Redis: %s",
                 lost, evb_plural(lost, "event was", "events were"),
-                evb_loop_is_here(&bus->loop)
-                    ? "the exit has stopped the bus's event loop; let closing finish first"
-                    : "raise close.timeout, or set outbox.file");
+                can_run_loop(bus)
+                    ? "raise close.timeout, or set outbox.file"
+                    : "the exit has stopped the bus's event loop; let closing finish first");
 }
 
 static void send_before_tls_cleanup(void)

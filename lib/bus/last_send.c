@@ -17,18 +17,23 @@ static bool leaves_rest_in_file(const struct evbus *bus)
     return bus->spool && atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED;
 }
 
+/* After a sending without `next`, an exit hook may still publish and free the bus. */
 static void finish(struct evbus *bus)
 {
     struct evb_last_send *last = &bus->last_send;
+    struct evb_job *next = last->next;
     evb_timer_stop(&last->timer);
-    if (atomic_exchange(&last->state, OVER) == RUNNING && last->next)
-        evb_loop_post(&bus->loop, last->next);
+    last->is_flushing = false;
+    atomic_store(&last->state, next ? OVER : IDLE);
+    if (next)
+        evb_loop_post(&bus->loop, next);
 }
 
-static void on_flushed(int result, void *bus)
+static void on_flushed(int, void *user)
 {
-    (void)result;
-    finish(bus);
+    struct evbus *bus = user;
+    if (--bus->last_send.flushes == 0 && bus->last_send.is_flushing)
+        finish(bus);
 }
 
 /* A sealed bus first waits for the publishers that it had admitted before. */
@@ -37,7 +42,10 @@ static bool start_flush(struct evbus *bus)
     evb_hazard_barrier();
     if (atomic_load(&bus->state) == EVB_BUS_SEALED && evb_hazard_held(&bus->state))
         return false;
-    return evb_flush(bus, on_flushed, bus) == 0;
+    if (evb_flush(bus, on_flushed, bus) != 0)
+        return false;
+    bus->last_send.flushes++;
+    return true;
 }
 
 static void check(void *user)

@@ -14,7 +14,8 @@ bool evb_last_send_has_events(struct evbus *bus); /* in the outbox or in batches
 /* The events that would be lost if the process ended now. Any thread. */
 long long evb_last_send_count_unsaved(struct evbus *bus);
 /* Sends the events that were accepted so far, for at most `limit_ms`, and then posts `next` unless
- * that is NULL. False: a bus does this only once. Any thread; takes no lock and no memory. */
+ * that is NULL. False: it is sending already, or has posted a `next`. Any thread; takes no lock
+ * and no memory. */
 bool evb_last_send_start(struct evbus *bus, int64_t limit_ms, struct evb_job *next);
 bool evb_last_send_is_running(const struct evbus *bus); /* any thread */
 

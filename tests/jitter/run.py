@@ -47,7 +47,7 @@ ENDINGS = {
     "c_unclosed_outage": Ending(logs="3 events were unconfirmed", has_redis=False, close_timeout="100ms"),
     "c_unclosed_handler": Ending(stores=True),
     "c_fork": Ending(stores=True),
-    "c_handler_exits": Ending(),
+    "c_handler_exits": Ending(stores=True),
     "c_worker_exits": Ending(stores=True),
     "lua_return": Ending(stores=True),
     "lua_exit": Ending(stores=True),

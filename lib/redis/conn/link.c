@@ -463,6 +463,14 @@ static void write_for_tls(struct evb_link *link)
         evb_link_read(link);
 }
 
+/* A handler has called exit() during a reply, so the parser cannot continue (base/nested.h). The
+ * outbox needs its replies, and gets them on a new connection. */
+static void abandon_reply(struct evb_link *link)
+{
+    if (!link->gate.pushes)
+        evb_link_fail(link, EVBUS_ESYS, "a handler has ended the process");
+}
+
 static void on_socket(evutil_socket_t fd, short what, void *arg)
 {
     struct evb_link *link = arg;
@@ -473,6 +481,8 @@ static void on_socket(evutil_socket_t fd, short what, void *arg)
     evb_loop_begin(loop);
     if (link->stage == EVB_LINK_SECURING)
         secure(link);
+    else if (what & EV_READ && link->handing_out)
+        abandon_reply(link);
     else if (what & EV_READ)
         evb_link_read(link);
     else if (link->stage == EVB_LINK_CONNECTING)

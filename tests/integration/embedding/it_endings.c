@@ -189,7 +189,8 @@ static void need(bool condition)
 static void expect_exit(void (*run)(void), const char *close_timeout)
 {
     int status;
-    evbus_config *config = server_config(server, "close.timeout", close_timeout, NULL);
+    evbus_config *config =
+        server_config(server, "close.timeout", close_timeout, "lease.ttl", "1s", NULL);
     pid_t pid = fork();
     if (pid == 0) {
         server_pid = server->pid;
@@ -237,12 +238,59 @@ static void exit_inline(void)
     exit_in_handler("deliver=inline");
 }
 
+static void exit_on_loop(void)
+{
+    need(evbus_set_log(bus, 0, NULL, NULL) == 0);
+    exit_in_handler(NULL);
+}
+
+static void exit_on_remote_event(void)
+{
+    static evbus *other;
+    need((sub = evbus_subscribe(bus, "end", NULL, publish_and_exit, NULL)));
+    need(evbus_sub_wait(sub, suite_patience(SOON)) == 0);
+    need((other = evbus_open(bus->config)) && evbus_publish(other, "end", NULL) >= 0);
+    for (;;)
+        pause();
+}
+
 START_TEST(exit_sends_the_outbox)
 {
-    static void (*const ways[])(void) = {publish_only, exit_on_worker, exit_inline};
+    static void (*const ways[])(void) = {publish_only, exit_on_worker, exit_inline, exit_on_loop,
+                                         exit_on_remote_event};
     server = server_start(NULL);
     expect_exit(ways[_i], "1h");
-    expect_stored(EVENTS);
+    expect_stored(EVENTS + (ways[_i] == exit_on_remote_event));
+}
+END_TEST
+
+static const char *input_options;
+
+static void exit_on_stored_event(void)
+{
+    need(evbus_set_log(bus, 0, NULL, NULL) == 0);
+    need((sub = evbus_subscribe(bus, "end", input_options, publish_and_exit, NULL)));
+    for (;;)
+        pause();
+}
+
+/* The handler runs inside a reply from Redis. */
+START_TEST(exit_on_loop_sends_the_outbox_and_keeps_its_input)
+{
+    input_options = _i ? "durable=d from=all retries=0" : "durable=d from=all";
+    server = server_start(NULL);
+    open_bus(NULL, NULL);
+    must(evbus_publish(bus, "end", NULL) >= 0);
+    must_close(bus);
+    expect_exit(exit_on_stored_event, "1h");
+    ck_assert_int_eq(count_stored(), EVENTS + 1);
+
+    open_bus(NULL, NULL);
+    must(sub = evbus_subscribe(bus, "end", input_options, handle_count, &calls));
+    expect_count(&calls, 1, SOON);
+    evbus_unsubscribe(sub);
+    bus_end(bus);
+    server_free(server);
 }
 END_TEST
 
@@ -343,12 +391,6 @@ static void block_loop(void)
     need(until_count(&is_held, 1, SOON));
 }
 
-static void exit_on_loop(void)
-{
-    need(evbus_set_log(bus, 0, NULL, NULL) == 0);
-    exit_in_handler(NULL);
-}
-
 static void fork_and_exit(void)
 {
     int status;
@@ -364,7 +406,7 @@ static const struct {
     const char *close_timeout;
 } outages[] = {
     {publish_quietly, "50ms"}, {block_loop, "50ms"},  {time_out_closing, "1h"},
-    {exit_on_loop, "1h"},      {fork_and_exit, "1h"},
+    {exit_on_loop, "50ms"},    {fork_and_exit, "1h"},
 };
 
 START_TEST(exit_ends_in_an_outage)
@@ -432,7 +474,8 @@ int main(int argc, char **argv)
     suite_add(suite, "free_timeout", free_gives_up_after_close_timeout, 120);
     suite_add_loop(suite, "free_after_close", free_keeps_to_the_timeout_of_closing, 120, 3);
     suite_add(suite, "free_file", free_leaves_an_outage_to_the_outbox_file, 120);
-    suite_add_loop(suite, "exit", exit_sends_the_outbox, 120, 3);
+    suite_add_loop(suite, "exit", exit_sends_the_outbox, 120, 5);
+    suite_add_loop(suite, "exit_input", exit_on_loop_sends_the_outbox_and_keeps_its_input, 120, 2);
     suite_add(suite, "exit_callbacks", exit_calls_none_of_the_program, 120);
     suite_add_loop(suite, "muted", muted_bus_leaves_its_inputs_to_the_next_process, 120, 2);
     suite_add_loop(suite, "exit_outage", exit_ends_in_an_outage, 120, EVB_COUNT(outages));

@@ -96,7 +96,7 @@ static void expect_delivery(const char *words, const char *out)
         if (form == UNLOADED_PLUGIN && (!out[0] || suite_sanitized()))
             continue;
         expect_host(form, words, out, "");
-        sent += 100;
+        sent += strstr(words, "twice") ? 200 : 100;
         expect_count(&seen, sent, SOON);
     }
     bus_end(bus);
@@ -109,6 +109,14 @@ START_TEST(closes_in_exit_hooks)
     expect_delivery("main-hook", "closed");
     expect_delivery("openssl main-hook", "closed");
     expect_delivery("lazy main-hook", "closed");
+}
+END_TEST
+
+/* The hook runs after the bus has sent the events of main(), and before OpenSSL's own. */
+START_TEST(hook_ends_a_bus_that_has_sent_at_exit)
+{
+    expect_delivery("openssl main-hook return idle backlog", "closed after 100 events");
+    expect_delivery("openssl main-hook return twice free", "freed");
 }
 END_TEST
 
@@ -218,6 +226,7 @@ int main(int argc, char **argv)
         return run_plugin(argv[2], !strcmp(argv[1], "unload"));
     Suite *suite = suite_create("guest hosts");
     suite_add(suite, "hooks", closes_in_exit_hooks, 120);
+    suite_add(suite, "hook_after_sending", hook_ends_a_bus_that_has_sent_at_exit, 120);
     suite_add(suite, "destructor", closes_in_a_destructor, 120);
     suite_add(suite, "constructor", connects_in_a_constructor, 120);
     suite_add(suite, "default", default_bus_closes_at_exit, 120);
