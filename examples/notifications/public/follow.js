@@ -21,10 +21,17 @@ const RETRY_MAX_MS = 30000;
  * @property {any} [data]
  */
 /**
+ * @typedef {object} Options
+ * @property {AbortSignal} [signal] stops following
+ * @property {(isConnected: boolean) => void} [onConnection] is called when the gateway has answered, and when that
+ *     connection has ended
+ */
+/**
  * @typedef {object} Attempt one connection, as stayConnected() controls it
  * @property {AbortSignal} signal is aborted when the connection must close
  * @property {() => void} retry reports that the connection has ended
  * @property {(ping?: () => void) => void} alive reports an opening or a message; `ping` asks a quiet gateway for another
+ * @property {() => void} confirm reports a message from the gateway, because a proxy can also open a stream
  * @property {() => void} unwatch reports that the connection has no heartbeat, until the next alive()
  */
 
@@ -62,11 +69,12 @@ function retryDelay(failures) {
 /**
  * Calls `open` with a new token whenever the previous connection has ended or gone silent.
  * @param {(token: string, attempt: Attempt) => void} open
- * @param {AbortSignal} [stop]
+ * @param {Options} [options]
  */
-async function stayConnected(open, stop) {
+async function stayConnected(open, { signal: stop, onConnection } = {}) {
     let current = new AbortController();
     let failures = 0;
+    let isConnected = false;
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     let timer;
     /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -85,9 +93,18 @@ async function stayConnected(open, stop) {
         current.abort();
     }
 
+    /** @param {boolean} value */
+    function setConnected(value) {
+        if (value === isConnected)
+            return;
+        isConnected = value;
+        onConnection?.(value);
+    }
+
     function retry() {
         disconnect();
         schedule(retryDelay(failures++), connect);
+        setConnected(false);
     }
 
     /** @type {Attempt['alive']} */
@@ -116,7 +133,7 @@ async function stayConnected(open, stop) {
             return retry();
 
         schedule(QUIET_MS + ANSWER_MS, retry);
-        open(token, { signal, retry, alive, unwatch });
+        open(token, { signal, retry, alive, unwatch, confirm: () => setConnected(true) });
     }
 
     if (stop?.aborted)
@@ -130,15 +147,16 @@ async function stayConnected(open, stop) {
  * @param {string} type
  * @param {(event: Envelope) => void} show receives each event
  * @param {() => void} reload is called when the stream has started, and whenever events may be missing
- * @param {{signal?: AbortSignal, lastEventId?: string} | string} options `signal` stops the stream, and `lastEventId`
- *     is the position to resume from. A string is that position.
+ * @param {Options & {lastEventId?: string} | string} options `lastEventId` is the position to resume from. A string is
+ *     that position.
  * @returns {Promise<void>} does not wait for the connection
  */
 export function follow(type, show, reload, options = {}) {
+    /** @type {Options & {lastEventId?: string}} */
     const settings = typeof options === 'string' ? { lastEventId: options } : options;
     let lastEventId = settings?.lastEventId ?? '';
 
-    return stayConnected((access_token, { signal, retry, alive, unwatch }) => {
+    return stayConnected((access_token, { signal, retry, alive, unwatch, confirm }) => {
         const query = new URLSearchParams({ type, access_token, lastEventId, positions: 'yes' });
         const events = new EventSource(`${GATEWAY_PATH}/events?${query}`);
         signal.addEventListener('abort', () => events.close());
@@ -164,25 +182,28 @@ export function follow(type, show, reload, options = {}) {
         on('position', savePosition);
         on('message', savePosition);
         on('message', ({ data }) => show(parseExactly(data)));
+        on('position', confirm);
+        on('message', confirm);
         on('gap', reload);
         on('lost', reload); // the page has read too slowly, on a bus without history
         on('error', retry); // EventSource itself would reconnect with the old token
-    }, settings?.signal);
+    }, settings ?? {});
 }
 
 /**
  * Follows several types or patterns on one WebSocket.
  * @param {string[]} patterns
  * @param {(message: SocketMessage) => void} onMessage receives each message of the gateway, except for `pong`
- * @param {{signal?: AbortSignal, ids?: Map<string, string>} | Map<string, string>} options `signal` stops the socket,
- *     and `ids` holds each pattern's position, which is kept up to date. A Map is these positions.
+ * @param {Options & {ids?: Map<string, string>} | Map<string, string>} options `ids` holds each pattern's position,
+ *     which is kept up to date. A Map is these positions.
  * @returns {Promise<void>} does not wait for the connection
  */
 export function followSocket(patterns, onMessage, options = {}) {
+    /** @type {Options & {ids?: Map<string, string>}} */
     const settings = options instanceof Map ? { ids: options } : options;
     const ids = settings.ids ?? new Map();
 
-    return stayConnected((access_token, { signal, retry, alive }) => {
+    return stayConnected((access_token, { signal, retry, alive, confirm }) => {
         const site = location.origin.replace('http', 'ws');
         const socket = new WebSocket(`${site}${GATEWAY_PATH}/ws?${new URLSearchParams({ access_token })}`);
         signal.addEventListener('abort', () => socket.close());
@@ -199,11 +220,12 @@ export function followSocket(patterns, onMessage, options = {}) {
         socket.addEventListener('message', ({ data }) => {
             const message = parseExactly(data);
             alive(ping);
+            confirm();
             if (message.lastEventId)
                 ids.set(message.pattern, message.lastEventId);
             if (message.type !== 'pong')
                 onMessage(message);
         }, { signal });
         socket.addEventListener('close', retry, { signal });
-    }, settings.signal);
+    }, settings);
 }

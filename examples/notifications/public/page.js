@@ -6,6 +6,7 @@ import { follow } from './follow.js';
 
 const FEED_EVENTS_MAX = 50;
 const RETRY_MS = 3000;
+const RECONNECT_MS = 5000; // a stream whose token has expired is back within this time
 
 /** @param {string} selector */
 const find = (selector) => /** @type {HTMLElement} */ (document.querySelector(selector));
@@ -39,6 +40,27 @@ async function fetchMessages(type) {
     if (!response.ok)
         throw new Error(`status ${response.status}`);
     return response.json();
+}
+
+/**
+ * Shows a notice while a stream is disconnected, which it is at first.
+ * @param {HTMLElement} notice
+ * @returns {(isConnected: boolean) => void}
+ */
+function watchConnection(notice) {
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let timer;
+
+    /** @param {boolean} isConnected */
+    function onConnection(isConnected) {
+        clearTimeout(timer);
+        notice.hidden = true;
+        if (!isConnected)
+            timer = setTimeout(() => { notice.hidden = false; }, RECONNECT_MS);
+    }
+
+    onConnection(false);
+    return onConnection;
 }
 
 /**
@@ -79,7 +101,8 @@ function startFeed(section, type) {
 
     // An event from "evbus pub" may have no id or timestamp in its data. Logging in reloads this page, so it needs no
     // signal to stop the stream, as a single-page application does.
-    follow(type, ({ eventId, timestamp, data }) => show({ id: eventId, timestamp, ...data }), reload);
+    follow(type, ({ eventId, timestamp, data }) => show({ id: eventId, timestamp, ...data }), reload,
+        { onConnection: watchConnection(find(`${section} .offline`)) });
 }
 
 /** @type {{id: string, to: string, text: string} | undefined} keeps its id for another attempt, so it is stored once */
@@ -92,15 +115,16 @@ async function send(event) {
     if (!unconfirmed || unconfirmed.to !== to.value || unconfirmed.text !== text.value)
         unconfirmed = { id: window.crypto.randomUUID(), to: to.value, text: text.value };
     const body = new URLSearchParams(unconfirmed);
+    const sent = text.value;
 
     button.disabled = true;
     try {
         const response = await fetch('/messages', { method: 'POST', body });
         result.value = response.status < 500 ? await response.text() : 'The server could not confirm the message. Try again.';
-        if (response.ok) {
-            text.value = '';
+        if (response.ok)
             unconfirmed = undefined;
-        }
+        if (response.ok && text.value === sent) // else the user has begun the next message
+            text.value = '';
     } catch {
         result.value = 'The application is unreachable. Try again.';
     }
