@@ -29,6 +29,8 @@ void evb_states_note_gap(evbus *bus, const struct evb_gap *gap); /* no lock may 
 
 /* The results of its handler in the last one to two minutes, as of the last sample. */
 struct evb_totals evb_sub_recent_totals(evbus_sub *sub);
+/* The time since a sample found a new failure. -1: none has. */
+int64_t evb_sub_since_failure_ms(evbus_sub *sub);
 int64_t evb_bus_lost_events(const evbus *bus); /* without what unsubscribing has discarded */
 
 /* Adds EVB_STATE_LAGGING if it applies, unless EVB_STATE_SLOW already says so. */

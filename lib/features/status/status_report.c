@@ -12,6 +12,7 @@
 #include "features/status/status_state.h"
 #include "local/lanes.h"
 #include "local/queue.h"
+#include "local/retrier.h"
 #include "redis/shard/access.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -240,6 +241,17 @@ static void write_recent(const struct subscription *row, struct evb_buf *out)
     write_count(out, "recent_failed", recent.failed);
 }
 
+static void write_failure(const struct subscription *row, struct evb_buf *out)
+{
+    struct evb_retrier *retrier = row->sub->extra->retrier;
+    int64_t since_ms = row->states & EVB_STATE_FAILING ? evb_sub_since_failure_ms(row->sub) : -1;
+    char event[EVB_REASON_TEXT];
+    if (since_ms >= 0)
+        write_count(out, "since_failure_ms", since_ms);
+    if (retrier && evb_retrier_describe_stall(retrier, event, sizeof event))
+        evb_json_text(out, "held_up_by", event);
+}
+
 static void write_identity(const evbus_sub *sub, struct evb_buf *out)
 {
     const struct evb_status_role *role = sub->extra->part[EVB_PART_status];
@@ -260,6 +272,7 @@ static void write_subscription(const struct subscription *row, struct evb_buf *o
     write_count(out, "dropped", row->dropped);
     evb_json_bool(out, "slow", row->states & EVB_STATE_SLOW);
     evb_states_write(out, row->states);
+    write_failure(row, out);
     if (evb_member_of(row->sub))
         write_recent(row, out);
     if (row->role && !strcmp(row->role->kind, "leader"))

@@ -439,6 +439,8 @@ async function settlesDeadLetters() {
     await page.click('#confirm-yes');
     await shows('#outcome', 'Dropped invoice.due');
     equal(groupOf('billing').dead, 2);
+    await shows('#dead-list tr', /^invoice\.dueLeft the queue/);
+    await page.click('#dead-list [aria-expanded=true]');
     await until('the list is updated', async () => await page.locator('#dead-list tbody tr').count() === 2);
     await kill(services.billing);
     await page.getByRole('button', { name: /^Retry invoice/ }).first().hover();
@@ -670,8 +672,57 @@ const refreshesExpandedJobs = () => runApart('expanded', async (keys) => {
         member = startMember();
         await until('the member runs', () => member.log.includes('ready'));
         await shows('#jobs-list', id === 'listed' ? 'No waiting jobs' : "This event is in no group's queue");
+        await shows('#jobs-list tr', /^mail\.send.*Left the queue/);
+        await shows('#jobs-list .details', new RegExp(`has left the queue.*"${id}"`, 's'));
+        equal(await texts('#jobs-list .actions button'), []);
+        await fitsAt(400);
+        await press(/^mail\.send/);
+        await page.locator('#jobs-list table').waitFor({ state: 'detached' });
     }
     await stop(member);
+});
+
+const datesAnEventThatRanEarly = () => runApart('early', async (keys) => {
+    const go = (hash) => page.evaluate((text) => { location.hash = text; }, hash);
+    const fact = (name) => page.locator('#jobs-list .facts div', { hasText: name }).locator('dd').textContent();
+    const member = start('env', 'EVBUS_KEY_PREFIX=early:', built('beside/service'), 'hang', 'remind', 'group=r deliver=workers');
+    await until('the group exists', () => member.log.includes('ready'));
+    publish('shop', 'remind', 1, '--delay', '3h', '--id', 'early', '--correlation', 'flow', ...keys);
+    await go('#trace?id=flow');
+    await shows('#trace-events time', /^due at /);
+    const due = (await texts('#trace-events time'))[0].replace('due at ', '');
+    await go('#jobs?id=early');
+    await press(/^remind/);
+    await press(/^Run now remind/);
+    await page.click('#confirm-yes');
+    equal(await fact('Was due at'), due); // the row is still expanded
+    equal(await fact('Published at') === due, false);
+    publish('shop', 'reminded', 1, '--correlation', 'flow', ...keys);
+    await go('#trace?id=flow');
+    await shows('#trace-events li:first-child', `+0 ms (was due at ${due})`);
+    await shows('#trace-events li:last-child time', /^\+[\d.,]+ m?(s|in)/);
+    await view('events');
+    await search('remind', '1h');
+    await shows('#history-events time', `(was due at ${due})`);
+    await kill(member);
+    publish('shop', 'note', 1, '--delay', '3h', '--id', 'no-job', ...keys);
+    await go('#jobs?id=no-job');
+    await press(/^Run now note/);
+    await page.click('#confirm-yes');
+    await shows('#jobs-list', /note was published at [^(]+\(was due at /);
+});
+
+// The subscription fetches only a part of these events.
+const showsTheLagOfADurable = () => runApart('behind', async (keys) => {
+    const ledger = start('env', 'EVBUS_KEY_PREFIX=behind:', 'EVBUS_BUS_NAME=ledger', built('beside/service'),
+        'hang', 'order.placed', 'durable=ledger deliver=workers');
+    await until('ledger is ready', () => ledger.log.includes('ready'));
+    publish('shop', 'order.placed', 1, '--count', '3000', ...keys);
+    await shows('#services tr', /^ledger.*≤ 3,000/);
+    await shows('#totals .chart', /^Backlog3,000/);
+    await press(/^ledger/);
+    await shows('#services .details tr', /^order\.placed.*≤ 3,000/);
+    await kill(ledger);
 });
 
 const reportsAFailedTrace = () => runApart('trace', async (keys) => {
@@ -758,18 +809,21 @@ async function offersNoActionsWithoutTokens() {
 async function flagsAFailingGroup() {
     publish('shop', 'invoice.sent', 1, '--count', '5');
     await view('fleet');
-    await shows('#findings', 'Jobs are failing in 1 group: billing of invoice.*');
+    await shows('#findings', /Jobs are failing in 1 group: billing of invoice\.\* \(last failure \d+ s ago\)/);
+    await shows('#findings', /billing of invoice\.\* \(last failure ([2-9]|\d\d) s ago\)/);
     equal(await page.locator('#findings li', { hasText: /Handlers are failing.*billing/ }).count(), 0);
     await page.click('#findings a:has-text("Jobs are failing")');
     await firstCellsAre('#groups-list', ['billing']);
     await shows('#groups-list tr', /^billinginvoice\.\*.*Failing/);
 }
 
-// Runs the command of a finding in a shell.
+const runCommand = (command) => execFileSync('sh', ['-c', command],
+    { stdio: 'pipe', env: { ...process.env, PATH: `${built('')}${delimiter}${process.env.PATH}` } }).toString();
+
+// Runs the last command of a finding.
 async function followRemedy(finding, ...options) {
-    const command = await page.locator('#findings li', { hasText: finding }).locator('code').textContent();
-    execFileSync('sh', ['-c', [command, ...options].join(' ')],
-        { stdio: 'pipe', env: { ...process.env, PATH: `${built('')}${delimiter}${process.env.PATH}` } });
+    const command = await page.locator('#findings li', { hasText: finding }).locator('code').last().textContent();
+    runCommand([command, ...options].join(' '));
     await page.locator('#findings li', { hasText: finding }).waitFor({ state: 'detached' });
 }
 
@@ -791,12 +845,23 @@ async function curesFindings() {
 
 async function skipsAStalledEvent() {
     services.ledger = start('env', 'EVBUS_BUS_NAME=ledger', 'EVBUS_GROUP_RETRY_DELAY=10m', built('beside/service'),
-        'handle', 'entry.>', 'durable=mirror', 'error', 'entry.>', 'durable=books retries=forever');
+        'handle', 'entry.>', 'durable=mirror', 'nack', 'entry.>', 'durable=books retries=forever',
+        'nack', 'entry.*', 'durable=totals retries=forever');
     await until('ledger is ready', () => services.ledger.log.includes('ready'));
     publish('shop', 'entry.made', 1, "--id=-it's 1");
     await view('durables');
     await shows('#durables-list tr', /^booksentry\.>Stalled/);
     await shows('#durables-list tr', /^mirrorentry\.>Running/);
+    for (const name of ['books', 'totals']) {
+        await shows('#durables-list .details',
+            new RegExp(`event -it's 1 of type entry.made has failed 1 time: no stock;.*first save.*skip -- ${name} `));
+    }
+    await fitsAt(400);
+    await areAccessible('durables');
+    const [save, skip] = (await texts('#durables-list code')).slice(-2);
+    equal(JSON.parse(runCommand(save)).eventId, "-it's 1");
+    runCommand(skip);
+    await shows('#durables-list tr', /^totalsentry\.\*Running/);
     await view('fleet');
     await shows('#findings code', 'evbus durables skip -- books ');
     await followRemedy('is held up by a retry');
@@ -1077,7 +1142,8 @@ const redisUrl = `redis://127.0.0.1:${redisPort}`;
 // Some steps suspend Redis or a service. No timeout may end that, however long the machine pauses.
 Object.assign(process.env, { EVBUS_REDIS_URL: redisUrl, EVBUS_REDIS_PING_TIMEOUT: '60s', EVBUS_REDIS_CONNECT_TIMEOUT: '60s',
     EVBUS_LEASE_TTL: '120s' });
-const steps = [eventSourceResumes, sparesABlockedDurable, refreshesExpandedJobs, reportsAFailedTrace,
+const steps = [eventSourceResumes, sparesABlockedDurable, refreshesExpandedJobs, datesAnEventThatRanEarly,
+    showsTheLagOfADurable, reportsAFailedTrace,
     isHealthy, publishesByKeyboard, publishesOnceForADoubleClick, showsMarkupAsText, showsNoData, filters, pauses,
     showsTheWay, searchesFurther, staysAtTheSearch, showsAFanOut,
     leavesTheWheelToThePage, answersTheOperatorsQuestions, sortsAndFollowsFindings, keepsFocusAndDetails,

@@ -4,6 +4,7 @@
  *
  *     publish TYPE DATA                         20 times a second
  *     handle|fail|error|hang PATTERN OPTIONS    fail rejects the event; error returns -1
+ *     nack PATTERN OPTIONS                      fails with a reason
  *     flaky PATTERN OPTIONS                     fails one call in 50
  *     once PATTERN OPTIONS                      unsubscribes as soon as it has a backlog
  */
@@ -19,6 +20,8 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
     static atomic_int calls;
     if (strcmp(user, "flaky") == 0)
         return ++calls % 50 == 0 ? -1 : 0;
+    if (strcmp(user, "nack") == 0)
+        return evbus_event_fail(event, -1, "no stock");
     if (strcmp(user, "once") == 0) {
         while (evbus_sub_stat(sub, "queued") < 2)
             usleep(1000);

@@ -1,7 +1,8 @@
 // durables.js - the view Durables and leaders: who holds each, and how far behind it is.
 import { answering, durableKey, fleet, haveAllAnswered, holderOf, isIn, LAG_MS, nameOf, placeholder, pointsOf }
     from './fleet.js';
-import { duration, milliseconds, plural } from './text.js';
+import { duration, make, milliseconds, plural } from './text.js';
+import { skipAdvice } from './verdict.js';
 import { act, badge, button, confirm, matching, narrowed, numeric, patch, post, soft, some, stateColumn, table, trend }
     from './view.js';
 
@@ -27,6 +28,15 @@ function stateOf(one) {
     return states.length ? states : [badge('good', isLeader ? 'Elected' : 'Running')];
 }
 
+/** @type {(durable: any) => Element | false} Why it has stalled. */
+function obstacleOf(durable) {
+    const stalled = holderOf(durable).find(isIn('stalled'));
+    if (stalled?.held_up_by)
+        return make('div', {}, make('p', { className: 'error' }, `Held up: ${stalled.held_up_by}.`), ...skipAdvice(stalled));
+    const reason = stalled && answering().find(({ node }) => node === durable.holder).reason;
+    return Boolean(reason) && make('p', { className: 'error' }, `Its service reports: ${reason}.`);
+}
+
 const standbys = ({ name }) => answering().filter((service) =>
     service.subscriptions.some((one) => one.kind === 'leader' && one.name === name && !one.leading));
 
@@ -45,11 +55,11 @@ export function showDurables() {
     const [durables, leaders] = ['durable', 'leader'].map((kind) => all.filter((one) => one.kind === kind));
     patch('durables-list', narrowed('durables-filter', 'durables and leaders'),
         placeholder(fleet.durables, durables.length, 'No durable subscriptions found.'),
-        table(durables, { name: 'durables', key: durableKey, columns: [...columns('Durable', 'Holder'),
+        table(durables, { name: 'durables', key: durableKey, remark: obstacleOf, columns: [...columns('Durable', 'Holder'),
             ['Actions', (one) => !one.holder &&
                 button('Remove', `Remove durable ${one.name}`, () => act(() => remove(one)), 'danger'), 'actions']] }));
     patch('leaders-list', placeholder(fleet.durables, leaders.length, 'No leader elections found.'),
-        table(leaders, { name: 'leaders', key: durableKey, columns: [...columns('Election', 'Leader'),
+        table(leaders, { name: 'leaders', key: durableKey, remark: obstacleOf, columns: [...columns('Election', 'Leader'),
             numeric('Standbys', (one) => standbys(one).length),
             ['Fencing token', (one) => String(one.fence ?? '–'), 'number wide', (one) => one.fence]] }));
 }

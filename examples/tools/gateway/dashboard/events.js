@@ -1,6 +1,6 @@
 // events.js - live events, the history, and publishing.
 import { ask, exact, token, UNLIMITED, whyNotLive } from './gateway.js';
-import { byId, make, plural, readTime, say, time } from './text.js';
+import { byId, make, plural, publicationOf, publicationText, readTime, say, time } from './text.js';
 import { link } from './view.js';
 
 const SHOWN = 100;
@@ -37,7 +37,7 @@ function eventRow(event) {
         make('button', { type: 'button', title: id, tabIndex, onclick }, text);
     const way = wayButton(shorten(id), -1);
     way.setAttribute('aria-label', `Show the trace of ${id}`);
-    return make('li', {}, make('time', {}, time(event.timestamp)), make('strong', {}, String(event.type)),
+    return make('li', {}, make('time', {}, publicationText(event)), make('strong', {}, String(event.type)),
         make('span', {}, String(event.source ?? '')), way, dataOf(event, wayButton('Show trace', 0)));
 }
 
@@ -179,7 +179,7 @@ export function reachText({ redisAvailable, memorySince }) {
 
 /** @param {{ events: any[], metadata?: any, hasMore?: boolean }} search as findMore() has filled it in */
 function showPast({ events, metadata, hasMore }) {
-    const [newest, oldest] = [events[0], events.at(-1)].map((event) => event && time(event.timestamp));
+    const [newest, oldest] = [events[0], events.at(-1)].map((event) => event && time(publicationOf(event).at));
     const found = events.length ? `${plural(events.length, 'event')}, ${oldest} to ${newest}.` : 'No events found.';
     const warning = metadata.warning ? ` ${metadata.warning}.` : '';
     say('history-what', `${reachText(metadata)}${found}${hasMore ? ' There are older events.' : ''}${warning}`);

@@ -3,9 +3,9 @@ import { showDeadGroups, showReasons } from './dead.js';
 import { allServices, fleet, groupText, nameOf, placeholder } from './fleet.js';
 import { exact } from './gateway.js';
 import { MOST, reload, scan, searchFor } from './search.js';
-import { byId, command, count, duration, make, say, shorten, time } from './text.js';
-import { act, badge, button, confirm, facts, link, note, numeric, patch, post, render, route, soft, sum, table, wordsOf }
-    from './view.js';
+import { byId, command, count, duration, make, publicationText, publishedAt, say, shorten, time } from './text.js';
+import { act, badge, button, confirm, facts, isOpen, link, moveOpen, note, numeric, patch, post, render, route, soft, sum,
+    table, wordsOf } from './view.js';
 
 /**
  * @typedef {import('./search.js').Job} Job
@@ -64,7 +64,8 @@ function actionsOf(job) {
         const label = states[job.state][verb]?.[0];
         return label && button(label, `${label} ${jobText(job)}`, () => act(() => change(job, verb)), className);
     };
-    return allServices().some(({ node }) => node === job.holder) ? [] : [action('run'), action('remove', 'danger')];
+    const isRunning = allServices().some(({ node }) => node === job.holder);
+    return isRunning || job.hasLeft ? [] : [action('run'), action('remove', 'danger')];
 }
 
 // ---- the details of a job ----
@@ -104,35 +105,53 @@ function envelopeOf(job) {
     return envelopes.get(job.ref).element.cloneNode(true);
 }
 
-/** @type {(job: Job) => any[]} */
-const detailsOf = (job) => [
+/** @type {(job: Job) => [string, string | false][]} */
+function timesOf(job) {
+    if (job.state === 'scheduled' || !job.time)
+        return [];
+    const { at, dueAt } = publishedAt(job.time, job.loadedAt - job.age_ms);
+    return [['Published at', time(at)], ['Was due at', dueAt && time(dueAt)]];
+}
+
+/** @type {(search: Search) => Element} A list that is cut off cannot show that a job has left. */
+function departureOf({ query, data, limit }) {
+    const others = query.id ? 'finished or been removed' : 'moved to another state, finished or been removed';
+    return note(`This job has left the queue: it has ${others}.` +
+        `${data.more ? ` Or it is no longer among the first ${count(limit)}.` : ''} Its row stays until you collapse it.`);
+}
+
+/** @type {(job: Job, search: Search) => any[]} */
+const detailsOf = (job, search) => [
+    job.hasLeft && departureOf(search),
     facts([['Group', job.group && `${job.group} (${job.group_type})`],
         ['Correlation id', job.correlation && link('trace', job.correlation, { id: job.correlation })],
-        ['Published at', job.state !== 'scheduled' && job.time && time(job.time)], ['Last failure', job.reason]]),
+        ...timesOf(job), ['Last failure', job.reason]]),
     job.id && envelopeOf(job),
 ];
 
 // ---- the table ----
 
 /** @type {(job: Job) => number} Negative if the job is overdue. */
-export const dueInMs = (job) => (job.next_in_ms > 0 ? job.next_in_ms + job.loadedAt : job.next_at_ms ?? NaN) - Date.now();
+export const dueInMs = (job) =>
+    (job.hasLeft ? NaN : (job.next_in_ms > 0 ? job.next_in_ms + job.loadedAt : job.next_at_ms ?? NaN) - Date.now());
 
 /** @type {(ms: number) => string} */
 const dueText = (ms) => (ms < -1000 ? `${duration(-ms)} overdue` : duration(ms));
 
 /** @type {(job: Job) => Element} */
-export const stateBadge = (job) => badge(states[job.state].level ?? '', states[job.state].name);
+export const stateBadge = (job) =>
+    (job.hasLeft ? badge('', 'Left the queue') : badge(states[job.state].level ?? '', states[job.state].name));
 
 /** @type {Record<string, Column>} */
 const columns = {
-    job: ['Job', (job) => [job.type, job.blocked && badge('', 'Behind its key'),
+    job: ['Job', (job) => [job.type, job.hasLeft ? stateBadge(job) : job.blocked && badge('', 'Behind its key'),
         soft(job.id ? link('jobs', job.id, { id: job.id }) : 'The event cannot be decoded.')]],
     type: ['Type', (job) => job.type],
     group: ['Group', (job) => job.group, 'name'],
     state: ['State', stateBadge, 'wide bare'],
     holder: ['Holder', (job) => job.holder && nameOf(job.holder), 'wide'],
     reason: ['Last failure', (job) => shorten(job.reason ?? ''), 'wide reason'],
-    age: numeric('Age', (job) => (job.age_ms ?? NaN) + Date.now() - job.loadedAt, duration),
+    age: numeric('Age', (job) => (job.hasLeft ? NaN : job.age_ms ?? NaN) + Date.now() - job.loadedAt, duration),
     attempts: numeric('Attempts', (job) => job.attempts),
     next: numeric('Next attempt in', dueInMs, dueText),
     dueAt: numeric('Due at', (job) => job.next_at_ms, time),
@@ -158,13 +177,35 @@ function remarksOf({ data, limit, at, restMs, isPaused }) {
     ];
 }
 
+/** @type {(search: Search, name: string) => Job[]} The jobs that were found, and the expanded ones that have left. */
+function rowsOf(search, name) {
+    if (!search.data)
+        return [];
+    const before = search.rows ?? [];
+    const rows = [...search.data.jobs];
+    before.forEach((job, i) => {
+        if (!isOpen(name, job.ref) || rows.some(({ ref }) => ref === job.ref))
+            return;
+        const isNew = (one) => !before.some(({ ref }) => ref === one.ref);
+        const moved = search.query.id &&
+            rows.find((one) => (one.group === job.group || job.state === 'scheduled') && (isNew(one) || one.time === job.time));
+        if (moved)
+            moveOpen(name, job.ref, moved.ref);
+        else
+            rows.splice(i, 0, { ...job, hasLeft: true });
+    });
+    search.rows = rows;
+    return rows;
+}
+
 /** @type {(view: string, search: Search, first: string[], last: string[], empty: string) => void} */
 function showList(view, search, first, last, empty) {
-    const jobs = search.data?.jobs ?? [];
-    const optional = ['group', 'holder', 'reason'].filter((name) => jobs.some((job) => job[name]));
-    patch(`${view}-list`, search.progress ? progressOf(search) : placeholder(search, jobs.length, empty),
-        table(jobs, { name: search.query.state ?? 'found', key: (job) => job.ref, details: detailsOf, rows: MOST,
-            columns: [...first, ...optional, ...last, 'actions'].map((name) => columns[name]) }),
+    const name = search.query.state ?? 'found';
+    const jobs = rowsOf(search, name);
+    const optional = ['group', 'holder', 'reason'].filter((column) => jobs.some((job) => job[column]));
+    patch(`${view}-list`, search.progress ? progressOf(search) : placeholder(search, search.data?.jobs.length, empty),
+        table(jobs, { name, key: (job) => job.ref, details: (job) => detailsOf(job, search), rows: MOST,
+            columns: [...first, ...optional, ...last, 'actions'].map((column) => columns[column]) }),
         ...remarksOf(search));
 }
 
@@ -223,8 +264,9 @@ function absenceText(id, history = []) {
     const caveat = `A durable subscription or leader may still hold it: "${command('jobs', '--id', id)}" checks their checkpoints.`;
     if (history.length === 0)
         return `No job and no event in the history has this id. ${caveat}`;
-    return `This event is in no group's queue. The history shows that ${
-        history[0].type} was published at ${time(history[0].time)}. ${caveat}`;
+    const { type, time: timestamp, position } = history[0];
+    return `This event is in no group's queue. The history shows that ${type} was published at ${
+        publicationText({ timestamp, position })}. ${caveat}`;
 }
 
 /** @type {(id: string) => void} The rows follow the job even under the pointer. */

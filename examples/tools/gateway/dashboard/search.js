@@ -11,12 +11,13 @@ export const MOST = 1000; // the gateway's limit for a page
 /**
  * @typedef {{ id: string, type: string, state: string, group: ?string, group_type: ?string, time: ?string,
  *     age_ms: ?number, attempts: number, holder: ?string, reason: ?string, next_at_ms: ?number, next_in_ms: ?number,
- *     blocked: boolean, ref: string, correlation?: ?string, envelope?: string, loadedAt: number }} Job
+ *     blocked: boolean, ref: string, correlation?: ?string, envelope?: string, loadedAt: number,
+ *     hasLeft?: boolean }} Job
  * @typedef {{ state?: string, type?: string, group?: string, id?: string, words?: string[], dueInMs?: number,
  *     correlation?: string, data?: 'yes' }} Query
  * @typedef {{ jobs: Job[], more: boolean, pages: number, history?: any[] | Error }} Result
  * @typedef {{ query: Query, limit: number, data: ?Result, error: string, progress: ?{ scanned: number, total: ?number },
- *     at: number, restMs: number, run: number, isDue: boolean, isPaused?: boolean }} Search
+ *     at: number, restMs: number, run: number, isDue: boolean, isPaused?: boolean, rows?: Job[] }} Search
  */
 
 /** @type {?Search} */

@@ -98,6 +98,28 @@ export function time(moment) {
     return `${calendar.format(date)} ${text}`;
 }
 
+const SKEW_MS = 5000; // between the clocks of a publisher and Redis
+
+/**
+ * A scheduled event's timestamp is its due time, even if it was published early.
+ * @type {(timestamp: string, storedAt: number) => { at: number, dueAt?: number }}
+ */
+export function publishedAt(timestamp, storedAt) {
+    const stamp = Date.parse(timestamp);
+    return stamp > storedAt + SKEW_MS ? { at: storedAt, dueAt: stamp } : { at: stamp };
+}
+
+/** @typedef {{ timestamp: string, position?: string }} Dated */
+
+/** @type {(event: Dated) => { at: number, dueAt?: number }} A position begins with the time at which Redis stored it. */
+export const publicationOf = ({ timestamp, position }) => publishedAt(timestamp, parseInt(position));
+
+/** @type {(event: Dated) => string} */
+export function publicationText(event) {
+    const { at, dueAt } = publicationOf(event);
+    return dueAt ? `${time(at)} (was due at ${time(dueAt)})` : time(event.timestamp);
+}
+
 // Moments that hardly differ are the same one: the answer took its time.
 const moments = {};
 export function steady(name, moment) {

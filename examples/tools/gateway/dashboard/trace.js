@@ -3,7 +3,7 @@ import { dataText, reachText } from './events.js';
 import { nameOf } from './fleet.js';
 import { ask, exact, UNLIMITED } from './gateway.js';
 import { dueInMs, stateBadge } from './jobs.js';
-import { byId, command, duration, make, milliseconds, plural, say, time } from './text.js';
+import { byId, command, duration, make, milliseconds, plural, publicationOf, say, time } from './text.js';
 import { button, keyed, link, note, patch, render } from './view.js';
 
 /**
@@ -59,7 +59,8 @@ function jobOf(job) {
 /** @type {(step: Step, begin: number) => Element} */
 function rowOf({ event, jobs, depth, scheduled }, begin) {
     const key = `${scheduled} ${event.type} ${event.eventId}`;
-    const after = Date.parse(event.timestamp) - begin || 0;
+    const { at, dueAt } = publicationOf(event);
+    const after = at - begin || 0;
     const open = current.opened.has(key);
     const onclick = (click) => {
         click.preventDefault();
@@ -68,7 +69,7 @@ function rowOf({ event, jobs, depth, scheduled }, begin) {
     };
     const offset = `${after < 0 ? '−' : '+'}${(Math.abs(after) < 60000 ? milliseconds : duration)(Math.abs(after))}`;
     const head = make('p', {}, make('strong', {}, String(event.type)), ' ', make('span', {}, String(event.source ?? '')), ' ',
-        make('time', { title: time(event.timestamp) }, offset));
+        make('time', { title: time(at) }, scheduled ? `due at ${time(at)}` : offset, dueAt ? ` (was due at ${time(dueAt)})` : ''));
     const data = make('details', { open }, make('summary', { onclick }, dataText(event).slice(0, 300)),
         open ? make('pre', {}, JSON.stringify(event, null, 2)) : '');
     const indents = Array.from({ length: Math.min(depth, DEPTH_MOST) }, () => make('i'));
@@ -89,7 +90,7 @@ function summaryOf({ steps, warnings, hasFailed, at }) {
     const unfinished = steps.flatMap((step) => step.jobs).length;
     const jobs = unfinished ? `; ${plural(unfinished, 'unfinished job')}` : '';
     return `${plural(steps.length, 'event')} of ${plural(services, 'service')}, ` +
-        `starting at ${time(steps[0].event.timestamp)}${jobs}.`;
+        `${steps[0].scheduled ? 'due' : 'starting'} at ${time(publicationOf(steps[0].event).at)}${jobs}.`;
 }
 
 /** @type {(parameters: Record<string, string>) => void} */
@@ -102,7 +103,7 @@ export function showTrace({ id = '' }) {
     }
     const { steps, warnings, at } = current;
     say('trace-what', at ? summaryOf(current) : id ? 'Searching …' : 'Enter a correlation id.');
-    patch('trace-events', ...steps.map((step) => rowOf(step, Date.parse(steps[0].event.timestamp))));
+    patch('trace-events', ...steps.map((step) => rowOf(step, publicationOf(steps[0].event).at)));
     patch('trace-notes', ...warnings.map((text) => note(text, 'error')), at && make('p', { className: 'remark' },
         `Result of ${time(at)}. Each event is shown under its cause. `,
         button('Search again', null, () => load(current))));

@@ -13,19 +13,19 @@ import {
     isIn,
     isUnserved,
     LAG_MS,
+    lastFailureText,
     membersOf,
     nameOf,
     pointsOf,
     STATES
 } from './fleet.js';
 import { gatewayMode } from './status.js';
-import { byId, command, count, duration, make, plural } from './text.js';
-import { badge, groupBy, keyed, link, patch, some, sum } from './view.js';
+import { byId, count, duration, make, plural } from './text.js';
+import { badge, groupBy, keyed, link, patch, remedyLine, some, sum } from './view.js';
 
 const FULL = 0.8; // of a limit
 const GROWTH = 100; // events
 const LAGGING = 1000; // events, as for a service's state
-const PATTERN_IN_REASON = 128; // characters
 
 export function isOutboxFull({ outbox }) {
     return ['events', 'bytes'].some((unit) => outbox[unit] > 0 && outbox[unit] >= FULL * outbox[`max_${unit}`]);
@@ -47,15 +47,17 @@ function queryOf(view, items) {
 
 /** @typedef {(item: any) => string[]} Remedy Returns advice, followed by the arguments of an evbus command, if any. */
 
-/** @type {(service: any) => string[] | undefined} Only the reason has the id of the event that is being retried. */
-function skipRemedy({ reason, subscriptions }) {
-    const [, pattern, id] = /^(.+?) is held up by a retry: event (.+?) of type \S+ has failed /.exec(reason) ?? [];
-    const held = id && subscriptions.find((one) => ['durable', 'leader'].includes(one.kind) && isIn('stalled')(one) &&
-        one.pattern.slice(0, PATTERN_IN_REASON) === pattern);
-    if (!held)
-        return undefined;
-    const separator = [held.name, id].some((word) => word.startsWith('-')) ? ['--'] : [];
-    return ['Fix the handler, or discard the event with', 'durables', 'skip', ...separator, held.name, id];
+/** @type {(subscription: any) => Element[]} For a durable subscription or leader that a retry holds up. */
+export function skipAdvice({ name, held_up_by: text }) {
+    const [, id] = /^event (.+?) of type \S+ has failed /.exec(text) ?? [];
+    if (!id)
+        return [];
+    const separator = [name, id].some((word) => word.startsWith('-')) ? ['--'] : [];
+    return [
+        remedyLine('Fix the handler, or skip the event. No dead letter keeps it, so first save the output of',
+            ['history', '--id', id, '--json']),
+        remedyLine('Then run', ['durables', 'skip', ...separator, name, id]),
+    ];
 }
 
 /** @type {(deletion: Remedy) => Remedy} */
@@ -65,7 +67,6 @@ const unlessBlocked = (deletion) => (one) =>
 /** @type {Record<string, Remedy>} */
 const remedies = {
     inspect: (one) => ['For details, run', 'services', one.node],
-    unblock: (one) => skipRemedy(one) ?? remedies.inspect(one),
     retry: (one) => ['Fix the cause, then run', 'dead', 'retry', '--all', '--type', one.type, '--group', one.group],
     fix: (one) => ['Fix the handler. For the reasons, run', 'jobs', '--type', one.type, '--group', one.group],
     raise: (one) => ['Add members, or raise the limit with', 'groups', 'limit', one.type, one.group, String(2 * one.limit)],
@@ -75,14 +76,16 @@ const remedies = {
     start: unlessBlocked((one) => ['Start its service, or delete a retired name with', `${one.kind}s`, 'delete', one.name]),
 };
 
-/** @type {(remedy: string[]) => Element} */
-const remedyLine = ([advice, ...words]) =>
-    make('small', {}, ` ${advice} `, words.length ? make('code', {}, command(...words)) : '');
+/** @type {(remedy: Remedy, item: any) => Element[]} */
+function adviceOf(remedy, item) {
+    const [advice, ...words] = remedy(item);
+    return [remedyLine(advice, words)];
+}
 
 // One finding for all items of a kind: `title` gets their number, `describe` names one, and `remedy` gets the first.
 function finding(level, view, items, title, describe, remedy = undefined) {
     return items.length > 0 && { level, view, query: queryOf(view, items), title: title(items.length),
-        detail: some(items.map(describe)), remedy: remedy?.(items[0]) };
+        detail: some(items.map(describe)), advice: remedy && adviceOf(remedy, items[0]) };
 }
 
 const most = (items, value) => items.filter((one) => value(one) > 0).sort((a, b) => value(b) - value(a));
@@ -125,17 +128,22 @@ const isReportedByHolder = (durable) => holderOf(durable).some(causeOf);
 // ---- the findings ----
 
 function stateFinding(state, title) {
-    const patternsOf = (service) => service.subscriptions
-        .filter((one) => isIn(state)(one) && !isSymptom(state, service, one)).map(({ pattern }) => pattern);
+    const subscriptionsOf = (service) =>
+        service.subscriptions.filter((one) => isIn(state)(one) && !isSymptom(state, service, one));
+    const patternsOf = (service) => subscriptionsOf(service).map(({ pattern }) => pattern);
     const isAffected = (service) => patternsOf(service).length > 0 || !service.subscriptions.some(isIn(state));
     const describe = (service) => {
         const reason = state === 'stalled' && service.reason && !seesFullRedis(service) ? `: ${service.reason}` : '';
         const patterns = patternsOf(service);
         const isNamed = patterns.every((pattern) => reason.startsWith(`: ${pattern} `));
-        return `${service.name}${isNamed ? '' : ` (${some(patterns, 2)})`}${reason}`;
+        const last = state === 'failing' && lastFailureText(subscriptionsOf(service));
+        return `${service.name}${isNamed ? '' : ` (${some(patterns, 2)}${last ? `; ${last}` : ''})`}${reason}`;
     };
-    return finding(STATES[state][0], 'fleet', answering().filter(isIn(state)).filter(isAffected), title, describe,
-        state === 'stalled' ? remedies.unblock : remedies.inspect);
+    const affected = answering().filter(isIn(state)).filter(isAffected);
+    const found = finding(STATES[state][0], 'fleet', affected, title, describe, remedies.inspect);
+    const held = found && state === 'stalled' && affected[0].subscriptions.find((one) =>
+        one.held_up_by && affected[0].reason?.includes(one.held_up_by.split(' has failed ')[0]));
+    return held ? { ...found, advice: skipAdvice(held) } : found;
 }
 
 function serviceFindings() {
@@ -171,12 +179,16 @@ function groupFindings() {
     const all = fleet.groups.data ?? [];
     const label = (one) => `${one.group} of ${one.type}`;
     const backlog = (one) => `${label(one)} (backlog ${count(one.waiting)})`;
+    const failing = (one) => {
+        const last = lastFailureText(membersOf(one));
+        return last ? `${label(one)} (${last})` : label(one);
+    };
     return [
         finding('bad', 'dead', most(all, (one) => one.dead),
                 () => plural(sum(all, (one) => one.dead), 'dead letter'),
                 (one) => `${label(one)} (${count(one.dead)})`, remedies.retry),
         finding('bad', 'groups', all.filter((one) => hasMember(one, 'failing')),
-                (n) => `Jobs are failing in ${groups(n)}`, label, remedies.fix),
+                (n) => `Jobs are failing in ${groups(n)}`, failing, remedies.fix),
         finding('bad', 'groups', all.filter(isGroupFull),
                 (n) => `${groups(n)} at the backlog limit`, backlog, remedies.raise),
         finding('warn', 'groups', most(all, (one) => one.dead_dropped),
@@ -270,6 +282,6 @@ export function showVerdict(isCut, view) {
     patch('verdict-what', findings.length === 0 ? title : view === 'fleet' ? tally(findings) : link('fleet', title));
     patch('findings', ...findings.map((one) => keyed(one.title.replace(/[\d,]+|s\b/g, ''), make('li', {},
         badge(one.level, labels[one.level]), make('span', {}, one.view ? link(one.view, one.title, one.query)
-            : make('b', {}, one.title), one.detail && `: ${one.detail}`, one.remedy ? remedyLine(one.remedy) : '')))));
+            : make('b', {}, one.title), one.detail && `: ${one.detail}`, ...one.advice ?? [])))));
     document.title = level && level !== 'good' ? `${title} – evbus` : 'evbus';
 }

@@ -1,6 +1,6 @@
 // view.js - what the fleet views share: in-place updates, tables, charts, and actions with their confirmation.
 import { ask, Refusal } from './gateway.js';
-import { byId, count, draw, make, say } from './text.js';
+import { byId, command, count, draw, make, say } from './text.js';
 
 const ROWS = 50;
 
@@ -97,6 +97,10 @@ export function some(names, most = 3) {
     return names.slice(0, most).join(', ') + (names.length > most ? ` and ${count(names.length - most)} more` : '');
 }
 
+/** @type {(advice: string, words: string[]) => Element} `words` are the arguments of an evbus command, if any. */
+export const remedyLine = (advice, words) =>
+    make('small', { className: 'remedy' }, ` ${advice} `, words.length ? make('code', {}, command(...words)) : '');
+
 export const facts = (pairs) => make('dl', { className: 'facts' }, ...pairs.filter(([, value]) => value)
     .map(([name, value]) => make('div', {}, make('dt', {}, name), make('dd', {}, value))));
 
@@ -177,7 +181,13 @@ function headOf(name, [title, , className = '', order]) {
 /** A gateway without tokens refuses all actions, so tables omit that column. */
 export const permissions = { isReadOnly: false };
 
-const isOpen = (name, key) => opened.has(`${name} ${key}`);
+export const isOpen = (name, key) => opened.has(`${name} ${key}`);
+
+/** @type {(name: string, from: string, to: string) => void} An expanded item has a new key. */
+export function moveOpen(name, from, to) {
+    opened.delete(`${name} ${from}`);
+    opened.add(`${name} ${to}`);
+}
 
 function toggle(name, key) {
     if (!opened.delete(`${name} ${key}`))
@@ -185,7 +195,7 @@ function toggle(name, key) {
     render();
 }
 
-function rowsOf(item, { name, columns, key, details = null }) {
+function rowsOf(item, { name, columns, key, details = null, remark = null }) {
     const id = key(item);
     const isExpanded = isOpen(name, id);
     const cells = columns.map(([title, value, className = ''], i) => {
@@ -199,14 +209,15 @@ function rowsOf(item, { name, columns, key, details = null }) {
         return cell;
     });
     const row = keyed(`row ${id}`, make('tr', {}, ...cells));
-    return !isExpanded ? [row] : [row, keyed(`details ${id}`, make('tr', { className: 'details' },
-        make('td', { colSpan: columns.length }, ...details(item).filter(Boolean))))];
+    const below = [remark?.(item), ...(isExpanded ? details(item) : [])].filter(Boolean);
+    return below.length === 0 ? [row] : [row, keyed(`details ${id}`, make('tr', { className: 'details' },
+        make('td', { colSpan: columns.length }, ...below)))];
 }
 
 /**
  * @param {any[]} all
  * @param {{ name: string, columns: Column[], key: (item: any) => string, details?: (item: any) => any[],
- *     rows?: number }} options
+ *     remark?: (item: any) => any, rows?: number }} options A remark is shown below its row, without expanding it.
  */
 export function table(all, options) {
     const { name, key, rows = ROWS } = options;

@@ -211,7 +211,9 @@ static json_t *describe(const evbus_event *event, enum fleet_kind kind, bool has
 
 json_t *fleet_describe_event(const evbus_event *event)
 {
-    return describe(event, FLEET_SCHEDULED, false);
+    json_t *row = describe(event, FLEET_SCHEDULED, false);
+    set_text(row, "position", evbus_event_position(event));
+    return row;
 }
 
 /* The scope admin alone does not reveal event data. */

@@ -44,7 +44,8 @@ void fleet_respond(struct request *request, enum fleet_kind kind, const char *te
 bool fleet_print_option(FILE *out, const char *name, const char *value);
 /* Removes the objects whose member `key` the token does not cover. Returns how many are left. */
 size_t fleet_keep_covered(json_t *array, const char *key, const struct access *access);
-json_t *fleet_describe_event(const evbus_event *event); /* its id, time, type and source */
+/* Its id, time, type, source and position. */
+json_t *fleet_describe_event(const evbus_event *event);
 
 /* Selects dead letters or scheduled events. NULL members select all. */
 struct selection {
