@@ -11,6 +11,7 @@ int64_t evb_clock_mono_us(void); /* CLOCK_MONOTONIC */
 int64_t evb_clock_mono_ms(void);
 int64_t evb_clock_boot_ms(void);  /* CLOCK_BOOTTIME: goes on while the machine sleeps */
 int64_t evb_clock_rough_ms(void); /* monotonic, some milliseconds behind, cheap */
+enum { EVB_CLOCK_ROUGH_MS = 20 }; /* more than it is behind */
 int64_t evb_clock_boot_us(void);  /* CLOCK_BOOTTIME: goes on while the machine sleeps */
 /* Differs after each restart of the machine, which resets CLOCK_BOOTTIME. 0: unknown. */
 uint64_t evb_clock_boot_id(void);

@@ -21,6 +21,8 @@ struct evb_skips;
 int evb_deliver_except(struct evbus *bus, struct evb_thread *thread, evbus_event *event,
                        unsigned how, struct evb_skips *skips);
 void evb_deliver_give_back(evbus_event *event, unsigned how); /* the reference of EVB_GIVEN */
+/* Whether Redis first published a resent event before the subscription was created. Loop only. */
+bool evb_deliver_predates(const evbus_sub *sub, const evbus_event *event);
 /* To one, by evb_sub_offer(). On the loop. */
 bool evb_deliver_offer(struct evbus *bus, evbus_sub *sub, evbus_event *event, unsigned how);
 /* Makes an event of the library itself (evbus.*), and frees `json`, which is its data; NULL stands

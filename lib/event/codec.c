@@ -44,6 +44,7 @@ static const unsigned char slot_kinds[EVB_SLOT_COUNT] = {
     [EVB_SLOT_CAUSE] = EVB_KIND_STRING,
     [EVB_SLOT_TIMEOUT] = EVB_KIND_NUMBER,
     [EVB_SLOT_SERVER_DEADLINE] = EVB_KIND_NUMBER,
+    [EVB_SLOT_RESENT] = EVB_KIND_STRING,
 };
 
 /* A bus's id: this library has written the envelope. */
@@ -487,6 +488,16 @@ static int take_body_type(struct evb_scan *scan)
     return take_other(scan, EVB_SLOT_TYPE);
 }
 
+/* Only a bus resends, and its events have sequence numbers. */
+static void take_resent(struct evb_scan *scan)
+{
+    struct evb_scan_value *value = &scan->slots[EVB_SLOT_RESENT];
+    if (value->kind != EVB_KIND_STRING || !scan->event->seq || !scan->event->node.ptr)
+        return;
+    value->ptr[value->length] = '\0';
+    scan->event->resent = value->ptr;
+}
+
 static int take_envelope(struct evb_scan *scan)
 {
     struct evb_scan_value *slots = scan->slots;
@@ -506,6 +517,7 @@ static int take_envelope(struct evb_scan *scan)
         error = take_cause(scan);
     error = error ? error : take_node(scan);
     event->has_digest = is_bare && !event->seq && scan->typed;
+    take_resent(scan);
     error = error ? error : take_position(scan);
     error = error ? error : take_time(scan);
     error = error ? error : take_ttl(scan);
@@ -674,6 +686,7 @@ evbus_event *evbus_event_from_json(const char *json, size_t length)
     }
     event->origin = EVBUS_ORIGIN_LOCAL;
     event->seq = 0;
+    event->delay_us = 0; /* shares its memory with `resent` */
     event->position = (struct evb_position){0, 0};
     atomic_store_explicit(&event->position_text, NULL, memory_order_relaxed);
     atomic_store_explicit(&event->frozen, 0, memory_order_relaxed);

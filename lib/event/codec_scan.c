@@ -54,6 +54,7 @@ static const struct key {
     {NAMED(EVB_CAUSE_KEY), EVB_SLOT_CAUSE},
     {NAMED(EVB_OWN_KEY "timeout"), EVB_SLOT_TIMEOUT},
     {NAMED(EVB_OWN_KEY "deadline"), EVB_SLOT_SERVER_DEADLINE},
+    {NAMED(EVB_RESENT_KEY), EVB_SLOT_RESENT},
 };
 
 struct evb_text evb_scan_key(const struct evb_scan *scan, enum evb_scan_slot slot)

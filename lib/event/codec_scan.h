@@ -11,6 +11,7 @@
 
 #define EVB_OWN_KEY       "evbus" /* keys that begin so are this library's */
 #define EVB_CAUSE_KEY     EVB_OWN_KEY "cause"
+#define EVB_RESENT_KEY    EVB_OWN_KEY "resent"
 #define EVB_CONTENT_TYPE  "datacontenttype"
 #define EVB_CONTENT_BYTES "application/octet-stream"
 
@@ -55,6 +56,7 @@ enum evb_scan_slot {
     EVB_SLOT_CAUSE,
     EVB_SLOT_TIMEOUT,
     EVB_SLOT_SERVER_DEADLINE,
+    EVB_SLOT_RESENT,
     EVB_SLOT_COUNT
 };
 

@@ -538,6 +538,13 @@ static int follow(struct cli *cli, const struct cli_command *command, int argc, 
         return CLI_USAGE;
     if (consumer_check(&sub.consumer, cli, sub.command.text) != CLI_OK)
         return CLI_USAGE;
+    /* Nobody resends what a command publishes, so its job must run again if Redis loses both. A bus
+     * without a window never lists a job as finished. */
+    if (sub.command.is_job && sub.command.text &&
+        evbus_config_set(cli->config, "failover.window", "0") != 0) {
+        cli_error("%s", evbus_last_error());
+        return CLI_ERROR;
+    }
     /* Such as members that disagree, or replies that Redis refuses. */
     cli->logs_warnings = consumer_is_set(&sub.consumer) || sub.answers;
     if (signals_init() != 0) {

@@ -3,6 +3,7 @@
 #include "base/err.h"
 #include "event/match.h"
 #include "features/admin/admin.h"
+#include "features/group/group_stream.h"
 #include "redis/shard/access.h"
 #include <limits.h>
 #include <stdio.h>
@@ -85,6 +86,16 @@ static int result_of(const struct control *call, const struct evb_reply *reply)
                     call->group, call->type);
 }
 
+/* A group of the same name with from=all must get the jobs that this one has finished. */
+static void forget_finished_jobs(struct evb_redis *redis)
+{
+    struct evb_buf key = {0};
+    evb_buf_printf(&key, "%s" EVB_FINISHED_SUFFIX, evb_redis_key(redis, EVB_KEY_GROUPS));
+    if (!key.failed)
+        evb_redis_send(redis, (const char *[]){"UNLINK", key.data, NULL}, evb_redis_ignore, NULL);
+    evb_buf_fini(&key);
+}
+
 static void take(struct evb_admin *base, const struct evb_reply *reply)
 {
     struct control *call = control_of(base);
@@ -93,6 +104,8 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
         return;
     }
     call->result += reply->item[0]->integer;
+    if (call->command == DELETE && reply->item[0]->integer >= 0)
+        forget_finished_jobs(&base->part->redis);
     if (call->command != PURGE || reply->item[0]->integer < 0 || reply->item[1]->length == 0) {
         evb_admin_end(base, result_of(call, reply));
         return;

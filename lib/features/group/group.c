@@ -11,10 +11,12 @@
 #include "features/group/group_announce.h"
 #include "features/group/group_conflict.h"
 #include "features/group/group_feed.h"
+#include "features/group/group_finished.h"
 #include "features/group/group_pending.h"
 #include "features/group/group_read.h"
 #include "features/group/group_reclaim.h"
 #include "features/group/group_rescue.h"
+#include "features/group/group_resent.h"
 #include "features/group/group_retry.h"
 #include "features/group/group_settle.h"
 #include "features/group/group_share.h"
@@ -115,6 +117,7 @@ static void groups_free(struct evb_groups *all)
     if (all->link.redis)
         evb_blocking_fini(&all->link);
     evb_batcher_fini(&all->batcher);
+    evb_finished_fini(&all->finished);
     evb_timer_fini(&all->timer);
     evb_timer_fini(&all->share_timer);
     evb_group_wire_fini(&all->wire);
@@ -186,6 +189,8 @@ static struct evb_group *group_new(struct evb_groups *all, const char *type, con
     }
     group->all = all;
     group->scan.back = EVB_BACK_INHERITED;
+    group->resent.print = evb_finished_print(group, NULL);
+    evb_list_init(&group->resent.held);
     snprintf(group->key, sizeof group->key, "%s", key ? key : "none");
     group->type = group->name.channel + all->part->prefix_length;
     struct evb_node *lists[] = {&group->node,  &group->members,   &group->hand,      &group->acks,
@@ -391,6 +396,7 @@ static void renew(struct evb_group *group)
     struct evb_groups *all = group->all;
     int64_t idle_ms = 2 * (all->wire.beat_ms + evb_redis_settings(all->redis)->ping_timeout_ms);
     evb_group_renew_all(group);
+    evb_finished_renew(group);
     if (evb_scan_allows_reading(group))
         evb_scan_start(group, idle_ms > all->reclaim_ms / 3 ? idle_ms : all->reclaim_ms / 3);
 }
@@ -435,6 +441,14 @@ static void leave(struct evb_group *group)
         say_so(group);
 }
 
+/* The lookups must follow what this bus lists. */
+static void check_resent_jobs(struct evb_groups *all, bool is_heartbeat)
+{
+    evb_finished_send(all, is_heartbeat);
+    EVB_LIST_EACH(&all->list, node)
+        evb_resent_check(evb_group_at(node));
+}
+
 void evb_group_on_timer(void *groups)
 {
     struct evb_groups *all = groups;
@@ -469,6 +483,7 @@ void evb_group_on_timer(void *groups)
         evb_group_reclaim(all);
     all->batches = false;
     evb_batcher_send(&all->batcher);
+    check_resent_jobs(all, beats);
     evb_group_go(all);
     evb_group_arm(all);
 }
@@ -516,6 +531,7 @@ static void send_all(struct evb_job *job)
         if (all->phase >= EVB_GROUPS_SETTLING) {
             evb_group_maybe_done(all);
         } else {
+            check_resent_jobs(all, false);
             evb_group_arm(all);
             evb_group_reclaim(all);
             evb_group_go(all);
@@ -634,6 +650,8 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
     if (!all)
         return;
     all->errors = 0;
+    evb_finished_on_link_up(all);
+    evb_resent_on_link_up(all);
     all->up_ms = evb_clock_mono_ms();
     all->outage_ms = all->down_ms ? all->up_ms - all->down_ms : 0;
     if (all->down_ms)
@@ -643,6 +661,7 @@ static void on_link_up(struct evb_partition *part, int64_t away_us)
         evb_group_renew_all(evb_group_at(node));
     }
     evb_group_announce_all(all);
+    check_resent_jobs(all, false);
     if (all->phase == EVB_GROUPS_RUNNING)
         evb_blocking_open(&all->link);
     evb_group_arm(all);
@@ -655,12 +674,14 @@ static void on_link_down(struct evb_partition *part)
         return;
     evb_blocking_close(&all->link);
     all->rung = false;
+    evb_finished_on_link_down(all);
     if (!all->down_ms || all->down_ms < all->up_ms)
         all->down_ms = evb_clock_mono_ms();
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
         group->presence = EVB_CONSUMER_PRESENT;
         evb_group_mark_stale(group);
+        evb_resent_return_all(group);
         if (group->feed)
             evb_feed_on_link_down(group->feed);
         evb_group_enter(group, EVB_GROUP_OPEN, 0, NULL);
@@ -749,6 +770,7 @@ static void stop(struct evb_groups *all)
             evb_sub_end(evb_member_at(at)->sub);
     part_ended(all);
     EVB_LIST_EACH(&all->list, node) {
+        evb_resent_return_all(evb_group_at(node));
         evb_takeover_cancel(evb_group_at(node));
         if (evb_group_at(node)->feed)
             evb_feed_stop(evb_group_at(node)->feed);
@@ -767,8 +789,10 @@ static bool settle(struct evb_groups *all)
         evb_group_send(evb_group_at(node));
     }
     all->phase = EVB_GROUPS_SETTLING;
-    if (evb_group_is_ready(all))
+    if (evb_group_is_ready(all)) {
         evb_group_remove_bell(all);
+        evb_finished_leave(all);
+    }
     evb_group_send_soon(all);
     return false;
 }
@@ -779,6 +803,7 @@ static void end_all(struct evb_groups *all)
     evb_redis_forget(all->redis, all);
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
+        evb_resent_return_all(group);
         evb_group_drop_all(group);
         EVB_LIST_EACH(&group->members, at)
             leave_group(group, evb_member_at(at));

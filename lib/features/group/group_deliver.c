@@ -5,6 +5,8 @@
 #include "bus/deliver.h"
 #include "bus/receive.h"
 #include "event/codec.h"
+#include "features/group/group_finished.h"
+#include "features/group/group_resent.h"
 #include "features/group/group_settle.h"
 #include "features/group/group_timeout.h"
 #include "features/group/group_trial.h"
@@ -48,7 +50,7 @@ static int64_t room_in_flight(const struct evb_group *group)
 
 int64_t evb_group_room(struct evb_group *group)
 {
-    int64_t room = 0, most = room_in_flight(group);
+    int64_t room = 0, most = evb_resent_blocks_group(group) ? 0 : room_in_flight(group);
     EVB_LIST_EACH(&group->members, node) {
         struct evb_member *member = evb_member_at(node);
         int64_t prefetch = prefetch_of(member), left = prefetch - member->in_hand;
@@ -112,6 +114,8 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     hold->group_name = member->group;
     hold->base.by_hand = member->by_hand;
     hold->to_handler = !member->sub->queue;
+    /* Without a window, the bus could not resend what a job publishes. */
+    hold->print = evb_redis_has_window(group->all->redis) ? evb_finished_print(group, event) : 0;
     int failures = hold->base.attempt - hold->doubt - 1;
     hold->final = failures >= member->retries;
     if (used_attempts(failures, hold->entry.times) > member->retries &&
@@ -225,8 +229,9 @@ static bool is_expired(struct evb_group *group, const evbus_event *event)
     return true;
 }
 
+/* `later` takes the entry if it has to be looked up first; NULL: that has been done. */
 static struct evb_hold *take(struct evb_group *group, const struct evb_group_entry *entry,
-                             struct evb_group_hand *hand, bool good)
+                             struct evb_group_hand *hand, bool good, evb_take_fn *later)
 {
     /* The notice of a purge can overtake the reply that brings the entry. */
     if (group->given_ms <= group->purge.noticed_ms && evb_group_was_purged(group, hand->id)) {
@@ -246,10 +251,13 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
         size_t length = event->id.length < EVB_ID_TEXT ? event->id.length : EVB_ID_TEXT - 1;
         memcpy(hand->event_id, event->id.ptr + event->id.length - length, length);
     }
-    if (event && is_expired(group, event))
+    bool is_held = event && later &&
+                   (evb_event_is_resent(event) || evb_resent_blocks_group(group)) &&
+                   evb_resent_hold(group, entry, hand, event, later);
+    if (event && !is_held && is_expired(group, event))
         evb_group_discard(group, hand);
     else if (event)
-        hold = give_event(group, hand, event, attempts, doubt);
+        hold = is_held ? NULL : give_event(group, hand, event, attempts, doubt);
     else if (rc == EVBUS_ETOOBIG)
         refuse(group, hand, entry, attempts);
     else if (rc == EVBUS_ENOMEM)
@@ -267,6 +275,20 @@ static struct evb_hold *take(struct evb_group *group, const struct evb_group_ent
     return hold;
 }
 
+static void take_held(struct evb_group *group, const struct evb_group_entry *entry,
+                      struct evb_group_hand *hand)
+{
+    take(group, entry, hand, true, NULL);
+}
+
+static void inherit_held(struct evb_group *group, const struct evb_group_entry *entry,
+                         struct evb_group_hand *hand)
+{
+    struct evb_hold *hold = take(group, entry, hand, true, NULL);
+    if (hold)
+        evb_trial_note(hold, group->takeover.need);
+}
+
 size_t evb_group_take(struct evb_group *group, const struct evb_reply *reply)
 {
     struct evb_group_entry entry;
@@ -276,7 +298,7 @@ size_t evb_group_take(struct evb_group *group, const struct evb_reply *reply)
     if (!entry.id)
         return 0;
     memcpy(hand.id, entry.id, strnlen(entry.id, sizeof hand.id - 1));
-    take(group, &entry, &hand, good);
+    take(group, &entry, &hand, good, take_held);
     return good ? entry.envelope->length + entry.envelope->cut : 0;
 }
 
@@ -289,7 +311,7 @@ void evb_group_inherit(struct evb_group *group, const struct evb_group_hand *han
         return; /* it stays pending, and is found again */
     group->given_ms = group->takeover.asked_ms;
     bool good = reply->count == 1 && evb_group_entry_read(&entry, reply->item[0]);
-    struct evb_hold *hold = take(group, &entry, &own, good);
+    struct evb_hold *hold = take(group, &entry, &own, good, inherit_held);
     if (hold)
         evb_trial_note(hold, group->takeover.need);
     evb_group_start_period(group->all);

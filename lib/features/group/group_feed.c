@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/recover.h"
+#include "event/resent.h"
 #include "features/group/group_dead_letter.h"
 #include "features/replay/replay.h"
 #include "local/lanes.h"
@@ -85,6 +86,8 @@ static bool add(const struct evb_feed *feed, struct evb_words *events, evbus_eve
     if (!out.failed) {
         evb_codec_write_seq(out.data + layout.seq, event->seq);
         out.length = layout.end;
+        if (evb_event_is_resent(event))
+            evb_resent_insert(&out, 0, evb_resent_of(event));
         evb_buf_printf(&out, ",\"position\":\"%s\"}", position);
     }
     if (!out.failed)

@@ -64,6 +64,8 @@ struct evb_hold {
     int periods;               /* of group_share.c that ended before it began; at most 2 */
     bool last;                 /* of those that one command to Redis names */
     bool is_stale;             /* see evb_group_mark_stale() */
+    bool is_listed;            /* as running: see group_finished.h */
+    uint64_t print;            /* its fingerprint there; 0: it is never listed */
 };
 
 /* The event's delivery from now on; the caller has the other reference. NULL: no memory. */

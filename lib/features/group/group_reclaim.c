@@ -5,6 +5,7 @@
 #include "base/plural.h"
 #include "features/group/group_dead_store.h"
 #include "features/group/group_deliver.h"
+#include "features/group/group_resent.h"
 #include "features/group/group_settle.h"
 #include "features/group/group_trial.h"
 #include <evbus.h>
@@ -298,7 +299,7 @@ static void search(struct evb_group *group, enum evb_takeover_need offer)
 static void take_ordinary(struct evb_group *group)
 {
     bool is_due = group->takeover.state == EVB_TAKEOVER_DUE;
-    if (!is_due && !waits_for_room(group))
+    if ((!is_due && !waits_for_room(group)) || evb_resent_blocks_group(group))
         return;
     if (!evb_group_stands(group))
         evb_trial_release(group);
@@ -331,6 +332,6 @@ void evb_group_reclaim(struct evb_groups *all)
     if (!has_trials)
         return;
     EVB_LIST_EACH(&all->list, node)
-        if (waits_for_trial(evb_group_at(node)))
+        if (waits_for_trial(evb_group_at(node)) && !evb_resent_blocks_group(evb_group_at(node)))
             take_trial(evb_group_at(node), !searches && !all->reserves);
 }

@@ -8,6 +8,7 @@
 #include "base/plural.h"
 #include "features/group/group_dead_letter.h"
 #include "features/group/group_feed.h"
+#include "features/group/group_finished.h"
 #include "features/group/group_retry.h"
 #include "features/request/request.h"
 #include "local/explicit.h"
@@ -56,6 +57,8 @@ static void free_slot(struct evb_hold *hold)
 /* Nothing but its result remains to be sent. */
 static void leave_member(struct evb_hold *hold)
 {
+    evb_finished_retract(hold);
+    hold->print = 0;
     end_trial(hold);
     free_slot(hold);
     if (!hold->awaits)
@@ -370,6 +373,7 @@ static void notify_requester(const struct evb_group *group, const struct evb_hol
 
 static void acknowledge(struct evb_hold *hold)
 {
+    evb_finished_note(hold);
     leave_member(hold);
     evb_list_move(&hold->group->acks, &hold->node);
     evb_group_send_soon(hold->group->all);

@@ -1,6 +1,7 @@
 /* group_simulation.c - see group_simulation.h. */
 #include "features/group/group_simulation.h"
 #include "features/group/group_feed.h"
+#include "features/group/group_resent.h"
 #include "features/group/group_settle.h"
 
 /* A store has no shards, so a bus on it has one partition. NULL: it has no members. */
@@ -93,6 +94,7 @@ void evb_group_clear(struct evbus *bus)
         return;
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
+        evb_resent_return_all(group);
         evb_group_give_back(group, true);
         evb_group_drop_all(group);
         group->announce = (struct evb_group_announcement){.calls = group->announce.calls};

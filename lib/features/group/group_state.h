@@ -233,6 +233,34 @@ struct evb_group_purge {        /* group_settle.c: the last notice of a purge */
     int64_t noticed_ms;         /* monotonic; 0: never */
 };
 
+struct evb_group_resent { /* group_resent.c; group_finished.c changes the start */
+    uint64_t print;       /* fixed after init: the group's fingerprint */
+    struct evb_node held; /* entries that await their lookup, in the order of their delivery */
+    bool is_asking;       /* the reply to a lookup is pending */
+    int64_t ask_at_ms;    /* monotonic: no lookup until then */
+    /* If this bus has created the group with from=: see event/resent.h. Otherwise 0. */
+    int64_t start_ms, seen_ms, seen_mono_ms;
+};
+
+struct evb_finished_job {
+    uint64_t print;
+    int64_t began_ms; /* monotonic */
+};
+
+struct evb_finished_jobs { /* group_finished.c */
+    enum {
+        EVB_FINISHED_LISTED, /* Redis has lost none of them, or lists them */
+        EVB_FINISHED_DUE,
+        EVB_FINISHED_ASKED /* the reply with the stored count is pending */
+    } state;
+    struct evb_finished_job *ring; /* owned; job n is at n % room */
+    uint64_t room, count;
+    uint64_t stored;         /* the last count that was sent to Redis or read there */
+    int64_t horizon_ms;      /* monotonic, as of the last disconnection: older jobs are forgotten */
+    int64_t waited_ms;       /* monotonic: when it last made the other members wait */
+    struct evb_words fields; /* for the hash, not yet sent */
+};
+
 /* group.c: of this bus's consumer in Redis */
 enum evb_group_presence {
     EVB_CONSUMER_PRESENT,
@@ -269,6 +297,7 @@ struct evb_group {        /* one for each pair of type and group name */
     struct evb_group_retries retries;
     struct evb_group_sharing share;
     struct evb_group_purge purge;
+    struct evb_group_resent resent;
     enum evb_group_presence presence;
 
     int64_t awaiting;    /* handled jobs in `hand` that wait for their follow-ups */
@@ -298,7 +327,9 @@ struct evb_groups { /* of a bus, in one partition */
     struct evb_group_wire wire;
     struct evb_blocking link;
     struct evb_batcher batcher;
-    bool batches;                         /* the timer is collecting the calls of idle groups */
+    struct evb_finished_jobs finished;
+    int64_t members_back_ms; /* monotonic: resent jobs wait until then for the other members */
+    bool batches;            /* the timer is collecting the calls of idle groups */
     void (*read)(struct evb_groups *all); /* evb_group_go(), for the files below group_read.c */
     struct evb_node list;
     struct evb_timer timer;

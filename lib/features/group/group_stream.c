@@ -9,15 +9,22 @@ int evb_group_wire_init(struct evb_group_wire *wire, struct evb_stream *stream, 
 {
     struct evb_buf bell = {0};
     evb_buf_printf(&bell, "%s@%s", stream->keys[EVB_KEY_GROUPS], node);
+    struct evb_buf finished = {0}, count = {0};
+    evb_buf_printf(&finished, "%s" EVB_FINISHED_SUFFIX, stream->keys[EVB_KEY_GROUPS]);
+    evb_buf_printf(&count, "%s" EVB_FINISHED_SUFFIX ":%s", stream->keys[EVB_KEY_GROUPS], node);
     wire->stream = stream;
     wire->bell = evb_buf_take(&bell);
-    return wire->bell ? 0 : evb_fail_memory();
+    wire->finished = evb_buf_take(&finished);
+    wire->finished_count = evb_buf_take(&count);
+    return wire->bell && wire->finished && wire->finished_count ? 0 : evb_fail_memory();
 }
 
 void evb_group_wire_fini(struct evb_group_wire *wire)
 {
     evb_free(wire->bell);
-    wire->bell = NULL;
+    evb_free(wire->finished);
+    evb_free(wire->finished_count);
+    wire->bell = wire->finished = wire->finished_count = NULL;
 }
 
 int evb_group_name_init(struct evb_group_name *name, const struct evb_group_wire *wire,

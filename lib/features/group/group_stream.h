@@ -11,10 +11,14 @@ enum {
     EVB_ENTRY_ID = 44      /* "<ms>-<n>" */
 };
 
+#define EVB_FINISHED_SUFFIX "@finished" /* follows the registry's key */
+
 struct evb_group_wire { /* a bus's; borrowed texts */
     struct evb_stream *stream;
     const char *control, *consumer;
     char *bell;           /* owned: a stream that wakes this bus's reader alone */
+    char *finished;       /* owned: the hash of group_finished.h */
+    char *finished_count; /* owned: the key of this bus's count there */
     int64_t ttl_ms;       /* of a group without members */
     const char *ttl_mark; /* precedes it in join.lua; "": it is set explicitly */
     int64_t beat_ms;      /* members announce themselves so often */

@@ -23,6 +23,7 @@
 #include "features/replay/replay.h"
 #include "features/replay/replay_careful.h"
 #include "features/replay/replay_final.h"
+#include "features/replay/replay_successor.h"
 #include "local/retrier.h"
 #include "local/sub_standby.h"
 #include "redis/shard/access.h"
@@ -259,6 +260,8 @@ static void hold(struct evb_durable *durable, const struct evb_reply *reply)
         evb_replay_note_no_checkpoint(durable->sub, reply->item[PLACE]->text);
     evb_careful_note_lease(durable->sub,
                            reply->count > CRASHES ? reply->item[CRASHES]->integer : 0);
+    if (paused && placed)
+        evb_successor_inherit(durable->sub, saved.at);
     evb_progress_resume(durable->progress, placed ? &saved : NULL);
     if (paused || !placed)
         evb_bus_progress(bus_of(durable));
@@ -387,6 +390,8 @@ static void ask(struct evb_durable *durable, bool leave)
     end_expired_term(durable);
     if (evb_progress_checkpoint(durable->progress, &handled))
         evb_position_write(handled, place);
+    if (leave && place[0])
+        evb_successor_save(durable->sub, handled);
     const char *mode = !leave                                  ? "stay"
                        : evb_careful_has_crashed(durable->sub) ? "abandon"
                                                                : "leave";
@@ -511,17 +516,16 @@ static void begin(evbus_sub *sub)
     look_at(durable, false);
 }
 
-static const char *start_field(const evbus_sub *sub, struct evb_buf *name,
-                               struct evb_partition **part)
+static const char *field(const evbus_sub *sub, const char *kind, struct evb_buf *name,
+                         struct evb_partition **)
 {
-    (void)part;
-    evb_buf_printf(name, "begun");
+    evb_buf_text(name, kind);
     return durable_of(sub)->key;
 }
 
-static const struct evb_replay_holder holder = {.begin = begin, .start_field = start_field};
+static const struct evb_replay_holder holder = {.begin = begin, .field = field};
 static const struct evb_replay_holder holder_with_terms = {
-    .begin = begin, .view = view_in_term, .start_field = start_field};
+    .begin = begin, .view = view_in_term, .field = field};
 
 static int plan(evbus_sub *sub, struct evb_partition *part, const char *name,
                 struct evb_progress *progress)

@@ -20,6 +20,7 @@
 #include "features/poll.h"
 #include "features/replay/replay.h"
 #include "features/replay/replay_careful.h"
+#include "features/replay/replay_successor.h"
 #include "local/call.h"
 #include "local/follow_up.h"
 #include "local/shortage.h"
@@ -370,6 +371,8 @@ static void lead(struct evb_leader *leader, const char *text)
     bool paused = leader->progress->state == EVB_PROGRESS_PAUSED;
     if (text && !known)
         evb_replay_note_no_checkpoint(leader->member.sub, text);
+    if (paused && known)
+        evb_successor_inherit(leader->member.sub, saved.at);
     evb_progress_resume(leader->progress, known ? &saved : NULL);
     if (paused || (!leader->placed && evb_progress_has_checkpoint(leader->progress)))
         evb_bus_progress(bus_of(leader));
@@ -438,6 +441,8 @@ static bool place(struct evb_lease_member *member, char *out, size_t room)
     if (!leader->progress || !evb_progress_checkpoint(leader->progress, &handled))
         return false;
     evb_careful_await_reply(member->sub); /* with sharding, the history can be on another master */
+    if (evb_sub_is_settled(member->sub) || atomic_load(&leader->lease)->closing)
+        evb_successor_save(member->sub, handled);
     evb_position_write(handled, text);
     snprintf(out, room, "%s %s", text, evb_redis_stream(&leader->part->redis)->facts.epoch);
     return true;
@@ -507,12 +512,12 @@ static int plan(evbus_sub *sub, struct evb_partition *part, const char *name, bo
     return evb_sub_add_stage(sub, &stage);
 }
 
-static const char *start_field(const evbus_sub *sub, struct evb_buf *name,
-                               struct evb_partition **part)
+static const char *field(const evbus_sub *sub, const char *kind, struct evb_buf *name,
+                         struct evb_partition **part)
 {
     struct evb_leader *leader = evb_leader_of(sub);
     const struct evb_lease *lease = atomic_load(&leader->lease);
-    evb_buf_printf(name, "begun:%s", sub->entry->pattern);
+    evb_buf_printf(name, "%s:%s", kind, sub->entry->pattern);
     if (leader->member.number > 1)
         evb_buf_printf(name, " %d", leader->member.number);
     if (!lease)
@@ -522,7 +527,7 @@ static const char *start_field(const evbus_sub *sub, struct evb_buf *name,
 }
 
 static const struct evb_replay_holder holder = {
-    .view = view_in_term, .start_field = start_field, .history_optional = true};
+    .view = view_in_term, .field = field, .history_optional = true};
 
 static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
 {

@@ -1,7 +1,7 @@
 /* progress.c - the state machine of one subscription's progress. */
 #include "features/replay/progress.h"
 #include "base/alloc.h"
-#include "event/event.h"
+#include "event/resent.h"
 #include <string.h>
 
 struct publisher {
@@ -9,6 +9,7 @@ struct publisher {
     struct evb_node node;
     uint64_t seq, ms; /* of its last delivered event; `ms` is from the position */
     uint64_t floor;   /* a recalled event up to this number would now be out of order */
+    uint64_t lost_ms; /* `ms` at the last rollback or resent event; 0: there was none */
     unsigned losses;  /* evb_progress.losses when the last event was delivered */
     bool stored;      /* the last event came from the history, so it is not forged */
     char name[EVB_NODE_LENGTH];
@@ -76,14 +77,14 @@ static uint64_t time_of(const struct evb_progress *progress, const evbus_event *
     return evb_progress_is_plausible(progress, event) ? event->position.ms : progress->horizon_ms;
 }
 
-static struct publisher *add_publisher(struct evb_progress *progress, const evbus_event *event)
+static struct publisher *add_publisher(struct evb_progress *progress, const char *name, uint64_t ms)
 {
-    forget_publishers(progress, time_of(progress, event));
+    forget_publishers(progress, ms);
     struct publisher *publisher = evb_calloc(1, sizeof *publisher);
     if (!publisher)
         return NULL;
-    memcpy(publisher->name, event->node.ptr, EVB_NODE_LENGTH);
-    publisher->ms = time_of(progress, event);
+    memcpy(publisher->name, name, EVB_NODE_LENGTH);
+    publisher->ms = ms;
     publisher->slot = (struct evb_map_slot){
         .value = publisher, .key = publisher->name, .length = EVB_NODE_LENGTH};
     if (evb_map_link(&progress->publishers, &publisher->slot) != 0) {
@@ -103,7 +104,7 @@ static struct publisher *find_publisher(struct evb_progress *progress, const evb
         return publisher_of(list->prev);
     struct publisher *known = evb_map_get(&progress->publishers, event->node.ptr, EVB_NODE_LENGTH);
     if (!known)
-        return add_publisher(progress, event);
+        return add_publisher(progress, event->node.ptr, time_of(progress, event));
     evb_list_move(list, &known->node);
     return known;
 }
@@ -236,6 +237,7 @@ void evb_progress_start(struct evb_progress *progress, const struct evb_checkpoi
     evb_cursor_set(&progress->cursor, from->epoch, from->at);
     progress->cursor.exact = !is_time(from->at);
     progress->origin = from->at;
+    progress->reread_ms = 0;
     progress->confirmed = true;
     pthread_mutex_lock(&progress->lock);
     rewind_to(progress, (struct evb_position){0, 0});
@@ -358,20 +360,18 @@ void evb_progress_expect_duplicates(struct evb_progress *progress)
     progress->losses++;
 }
 
-void evb_progress_roll_back(struct evb_progress *progress, struct evb_position at)
+void evb_progress_roll_back(struct evb_progress *progress, struct evb_position at,
+                            uint64_t start_ms)
 {
     progress->state = EVB_PROGRESS_ROLLED_BACK;
     progress->confirmed = true;
+    progress->reread_ms = start_ms;
     evb_progress_expect_duplicates(progress);
+    EVB_LIST_EACH(&progress->by_age, node)
+        publisher_of(node)->lost_ms = publisher_of(node)->ms;
     pthread_mutex_lock(&progress->lock);
     rewind_to(progress, at);
     pthread_mutex_unlock(&progress->lock);
-}
-
-void evb_progress_limit_origin(struct evb_progress *progress, uint64_t server_ms)
-{
-    if (is_time(progress->origin) && progress->origin.ms > server_ms)
-        progress->origin.ms = server_ms;
 }
 
 /* The reader has found its position. */
@@ -422,6 +422,7 @@ void evb_progress_join(struct evb_progress *progress, struct evb_position end)
         note_end(progress);
     progress->joined = end;
     progress->own.count = 0;
+    progress->reread_ms = 0;
     progress->state = EVB_PROGRESS_JOINED;
 }
 
@@ -547,16 +548,18 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
         evb_progress_pass_own(progress, event);
         return EVB_TAKEN;
     }
-    if (progress->state == EVB_PROGRESS_ROLLED_BACK && is_time(progress->origin) &&
-        event->position.ms < progress->origin.ms) {
+    if (event->position.ms < progress->reread_ms) {
         evb_progress_skip(progress, event->position);
         return EVB_TAKEN;
     }
+    progress->reread_ms = 0; /* new events can have earlier times, if the clock is set back */
     confirm(progress);
     struct publisher *publisher = numbered ? find_publisher(progress, event) : NULL;
     if (numbered && !publisher)
         return EVB_NO_MEMORY;
-    bool duplicate = numbered && is_duplicate(progress, publisher, event, source);
+    bool resent = evb_event_is_resent(event);
+    bool duplicate = (numbered && is_duplicate(progress, publisher, event, source)) ||
+                     (resent && progress->hooks->predates(progress, event));
     enum verdict verdict = duplicate ? DROP : DELIVER;
     if (progress->checkpoints)
         verdict = place(progress, event, duplicate, numbered ? publisher->floor : 0);
@@ -575,6 +578,7 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
     if (numbered && verdict == DELIVER) {
         publisher->seq = event->seq;
         publisher->ms = time_of(progress, event);
+        publisher->lost_ms = resent ? publisher->ms : publisher->lost_ms;
         publisher->losses = progress->losses;
         publisher->stored = source == EVB_PROGRESS_STORED;
     }
@@ -706,9 +710,56 @@ bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position 
     if (passes && evb_position_compare(bus->at, progress->frontier) > 0)
         progress->frontier = bus->at;
     *at = evb_list_empty(placed) ? progress->frontier : pending_of(placed->next)->before;
+    if (at->ms < progress->reread_ms) /* a successor would get the events that the reread skips */
+        *at = (struct evb_position){progress->reread_ms, 0};
     progress->moved = false;
     pthread_mutex_unlock(&progress->lock);
     return true;
+}
+
+/* Lowers the number to that before the publisher's first event in the list. Lock held. */
+static void exclude_pending(struct evb_node *list, struct evb_finished *finished)
+{
+    EVB_LIST_EACH(list, node) {
+        const struct pending *event = pending_of(node);
+        if (event->seq && event->seq <= finished->seq &&
+            evb_same(event->publisher, finished->node, EVB_NODE_LENGTH))
+            finished->seq = event->seq - 1;
+    }
+}
+
+size_t evb_progress_list_finished(struct evb_progress *progress, struct evb_position at,
+                                  struct evb_finished list[], size_t most)
+{
+    struct evb_node *all = &progress->by_age;
+    size_t count = 0;
+    pthread_mutex_lock(&progress->lock);
+    for (struct evb_node *node = all->prev; node != all && count < most; node = node->prev) {
+        const struct publisher *from = publisher_of(node);
+        if (!from->lost_ms || from->lost_ms + EVB_SEEN_IDLE_MS < at.ms)
+            continue;
+        struct evb_finished *finished = &list[count];
+        *finished = (struct evb_finished){.seq = from->seq, .ms = from->lost_ms};
+        memcpy(finished->node, from->name, EVB_NODE_LENGTH);
+        exclude_pending(&progress->placed, finished);
+        exclude_pending(&progress->unplaced, finished);
+        count += finished->seq > 0;
+    }
+    pthread_mutex_unlock(&progress->lock);
+    return count;
+}
+
+/* Without memory, the events are delivered again. */
+void evb_progress_add_finished(struct evb_progress *progress, const struct evb_finished *finished)
+{
+    struct publisher *from = evb_map_get(&progress->publishers, finished->node, EVB_NODE_LENGTH);
+    if (!from)
+        from = add_publisher(progress, finished->node, finished->ms);
+    if (!from || from->seq >= finished->seq)
+        return;
+    from->seq = from->floor = finished->seq;
+    from->ms = from->lost_ms = finished->ms;
+    from->stored = true;
 }
 
 void evb_progress_advance(struct evb_progress *progress, struct evb_position at)

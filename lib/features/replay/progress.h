@@ -54,6 +54,12 @@ struct evb_checkpoint {
     const char *epoch; /* of the history that contains `at`; "": unknown */
 };
 
+struct evb_finished {               /* of a publisher that may resend events, or has done so */
+    char node[EVB_NODE_LENGTH + 1]; /* the publisher */
+    uint64_t seq;                   /* its events up to this number are handled */
+    uint64_t ms;                    /* the time in the position of one of the last of them */
+};
+
 struct evb_progress;
 
 struct evb_progress_hooks {
@@ -61,6 +67,8 @@ struct evb_progress_hooks {
     /* Has the subscription been offered every event up to the bus's cursor? Called while live. */
     bool (*has_bus_events)(struct evb_progress *progress);
     bool (*is_retrying)(struct evb_progress *progress); /* `lead_most` applies only then */
+    /* Was this resent event first published before the subscription's start? */
+    bool (*predates)(struct evb_progress *progress, const evbus_event *event);
 };
 
 struct evb_progress {
@@ -74,6 +82,7 @@ struct evb_progress {
     enum evb_progress_state state;
     struct evb_cursor cursor;   /* where reading continues; LIVE: `bus_cursor` applies instead */
     struct evb_position origin; /* start or last takeover; earlier events are not wanted */
+    uint64_t reread_ms; /* a reread skips earlier positions, also on the next connection; or 0 */
     struct evb_position joined; /* JOINED: the history was read up to here */
     int64_t barrier_ms;         /* JOINED: server time at the last barrier before joining */
     uint64_t horizon_ms;        /* set by the owner; a later live position is implausible */
@@ -139,11 +148,10 @@ bool evb_progress_recall_ahead(struct evb_progress *progress, uint64_t key);
 void evb_progress_disconnect(struct evb_progress *progress);
 /* The subscription must read the history, from this event on; NULL: after the last event. */
 void evb_progress_fall_behind(struct evb_progress *progress, const evbus_event *event);
-/* The newest entries of the history are lost. Reading continues after `at`. */
-void evb_progress_roll_back(struct evb_progress *progress, struct evb_position at);
-/* If the origin is only a time, lowers the origin to at most `server_ms`. The origin may have been
- * ahead of the server's clock, from which a new history takes its positions. */
-void evb_progress_limit_origin(struct evb_progress *progress, uint64_t server_ms);
+/* The newest entries of the history are lost. Reading continues after `at`, and skips the positions
+ * before `start_ms` until it has found a later one or the end of the history. */
+void evb_progress_roll_back(struct evb_progress *progress, struct evb_position at,
+                            uint64_t start_ms);
 /* Events that were delivered may come again, because Redis has lost them or they are reread. */
 void evb_progress_expect_duplicates(struct evb_progress *progress);
 /* The subscription has read the history up to its last position, `end`. */
@@ -211,6 +219,12 @@ bool evb_progress_complete(struct evb_progress *progress, uint64_t key);
 bool evb_progress_has_checkpoint(const struct evb_progress *progress);
 /* False: there is none to save now, and the one in Redis must stay. */
 bool evb_progress_checkpoint(struct evb_progress *progress, struct evb_position *at);
+/* A rollback can put handled events behind the checkpoint `at`. Lists the latest publishers whose
+ * events that may concern, and returns their number. */
+size_t evb_progress_list_finished(struct evb_progress *progress, struct evb_position at,
+                                  struct evb_finished list[], size_t most);
+/* Treats the events that a predecessor has listed as duplicates. */
+void evb_progress_add_finished(struct evb_progress *progress, const struct evb_finished *finished);
 /* No event between the checkpoint and `at` is for the subscription. */
 void evb_progress_advance(struct evb_progress *progress, struct evb_position at);
 /* Whether the history has been read to its end, and the events up to *end have been delivered. With

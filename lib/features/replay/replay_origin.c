@@ -8,9 +8,9 @@ void evb_origin_watch_drops(struct evb_replay *replay, bool resumes)
 {
     struct evb_position at = replay->progress.cursor.at;
     struct evb_buf buf = {0};
-    bool is_kept = replay->holder && replay->holder->start_field;
     struct evb_partition *part = replay->part;
-    const char *key = is_kept ? replay->holder->start_field(replay->sub, &buf, &part) : NULL;
+    const char *key =
+        replay->holder ? replay->holder->field(replay->sub, "begun", &buf, &part) : NULL;
     char *name = key ? evb_buf_take(&buf) : NULL;
     struct evb_start_field field = {part, key, name};
     uint64_t now_ms = (uint64_t)evb_server_clock_now_ms(&evb_replay_recovery(replay)->clock);

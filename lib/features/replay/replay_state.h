@@ -17,10 +17,10 @@ struct evb_replay_holder {
     void (*begin)(evbus_sub *sub); /* the subscription is registered */
     /* A reference to the input that the handler gets instead of `event`; NULL: no memory. */
     evbus_event *(*view)(evbus_sub *sub, evbus_event *event);
-    /* Returns the hash that has the checkpoint, and writes the name of the field for the start.
-     * Replaces `*part` if the hash is in another partition. */
-    const char *(*start_field)(const evbus_sub *sub, struct evb_buf *name,
-                               struct evb_partition **part);
+    /* Returns the hash that has the checkpoint, or NULL, and writes the name of the subscription's
+     * field of this kind. Replaces `*part` if the hash is in another partition. Required. */
+    const char *(*field)(const evbus_sub *sub, const char *kind, struct evb_buf *name,
+                         struct evb_partition **part);
     bool history_optional; /* a missing history is a gap only once a position is known */
 };
 
@@ -33,6 +33,11 @@ struct evb_caught_up {                 /* see caught_up.h */
         uint64_t arrivals;          /* with lanes: their count of arrivals */
         struct evb_position newest; /* in a queue: of the marked events */
     };
+};
+
+struct evb_replay_start {          /* see replay_older.h; all 0: unknown */
+    int64_t ms, mono_ms;           /* the start, on the server's and on the monotonic clock */
+    int64_t seen_ms, seen_mono_ms; /* when this process learned it */
 };
 
 struct evb_replay {
@@ -74,6 +79,12 @@ struct evb_replay {
         bool is_starting;     /* it has neither read an event nor joined the live ones */
         bool is_awaited;      /* by evbus_sub_wait(); written under the subscription's lock */
     } late;
+    struct evb_replay_start start;
+    struct {                            /* see replay_successor.h */
+        struct evb_position checkpoint; /* at which it last took over */
+        bool is_awaited;                /* reading waits for the reply */
+        bool has_text;                  /* Redis has a predecessor's */
+    } inherited;
     struct evb_progress progress;
     struct evb_reader reader;
     struct evb_final_read *final; /* owned; NULL: it has not begun */

@@ -61,6 +61,7 @@ struct evb_account {
     struct evb_node outboxes;
     int64_t taken_events, taken_bytes;   /* the part of `owed` that has left the loop's inbox */
     int64_t window_events, window_bytes; /* the sums of all failover windows */
+    int64_t forgotten_ms; /* monotonic: stored events that were acknowledged later can be resent */
     bool high;
     bool closing; /* follow-ups expire like other events */
 };

@@ -9,6 +9,12 @@
 /* A mark lives for at least a day after its last event (stream.c). Half allows for clock skew. */
 enum { MARK_LIVES_MS = 12 * 3600 * 1000 };
 
+void evb_outbox_note_time(struct evb_outbox *outbox, int64_t server_ms, int64_t asked_ms)
+{
+    outbox->server_ms = server_ms;
+    outbox->clock_offset_ms = server_ms - asked_ms + EVB_CLOCK_ROUGH_MS;
+}
+
 static void retry_item(struct evb_outbox *outbox, struct evb_item *item)
 {
     EVB_ASSERT(item->state == EVB_ITEM_REFUSED && outbox->refused > 0);
@@ -38,6 +44,8 @@ static void rewind_item(struct evb_outbox *outbox, struct evb_item *item)
         retry_item(outbox, item);
     } else if (item->state == EVB_ITEM_ACKED) {
         item->state = EVB_ITEM_UNCHECKED;
+        if (!item->again)
+            item->last_ms = outbox->server_ms;
     } else if (item->state == EVB_ITEM_WRITTEN || item->state == EVB_ITEM_STORED) {
         item->state = EVB_ITEM_QUEUED;
         item->sent = EVB_ITEM_IN_DOUBT;
@@ -95,6 +103,7 @@ int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved)
         if (item->scripted ? evb_item_last_seq(item) <= mark : !moved) {
             item->state = EVB_ITEM_ACKED; /* it stays, for the replicas may still lack it */
         } else if (mark == 0 && now_ms - item->accepted_ms > MARK_LIVES_MS) {
+            evb_outbox_note_forgotten(outbox, item);
             evb_outbox_drop(outbox, item); /* the mark may have expired while Redis has the event */
         } else {
             lacking += evb_item_events(item);

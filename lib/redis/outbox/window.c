@@ -27,6 +27,17 @@ static void count_idle_time(struct evb_window *window, struct evb_window_clock *
     clock->heard_ms = window->beat_ms;
 }
 
+/* An event that is answered promptly ends an idle time, as a heartbeat does. */
+static inline void count_pause(const struct evb_window *window, struct evb_window_clock *clock,
+                               int64_t published_ms)
+{
+    if (published_ms <= clock->heard_ms || !clock->is_steady ||
+        evb_clock_rough_ms() - published_ms > SILENT_MS)
+        return;
+    clock->worked_ms += evb_min(published_ms - clock->heard_ms, window->idle_ms);
+    clock->heard_ms = published_ms;
+}
+
 /* Only the loop writes, so the addition need not be atomic. */
 static inline void add(_Atomic int64_t *sum, int64_t amount)
 {
@@ -101,8 +112,10 @@ void evb_window_add(struct evb_window *window, struct evb_item *item)
         evbus_event_unref(item->event);
     item->event = NULL;
     item->report = NULL;
-    item->expires_ms = INT64_MAX;
     if (item->state != EVB_ITEM_UNCHECKED) {
+        count_pause(window, &window->replies, item->accepted_ms);
+        if (item->scripted || window->stored == 0)
+            count_pause(window, &window->writes, item->accepted_ms);
         if (item->scripted)
             evb_window_hear_write(window);
         else

@@ -3,7 +3,7 @@
  * had not replicated, so acknowledged events stay in the outbox for a while. A master that is
  * silent or refuses writes may have replicated nothing, so while the window holds stored events,
  * those of script calls age only by accepted writes. Any reply ages the other events. The idle time
- * between two heartbeats counts if both succeed promptly.
+ * after a heartbeat counts if that and the next heartbeat or event succeed promptly.
  * Loop only, except the sums.
  */
 #ifndef EVB_REDIS_WINDOW_H

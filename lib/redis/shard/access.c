@@ -97,6 +97,16 @@ bool evb_redis_needs_replicas(const struct evb_redis *redis)
     return redis->outbox.replicas > 0;
 }
 
+bool evb_redis_may_have_lost(const struct evb_redis *redis)
+{
+    return redis->may_have_lost;
+}
+
+bool evb_redis_has_window(const struct evb_redis *redis)
+{
+    return redis->outbox.window.length_ms > 0;
+}
+
 bool evb_redis_was_resent(const struct evb_redis *redis)
 {
     return redis->outbox.doubtful;

@@ -221,6 +221,7 @@ bool evb_redis_has_kept_running(const struct evb_redis *redis)
 
 void evb_redis_adopt_server(struct evb_redis *redis)
 {
+    redis->may_have_lost = !evb_redis_has_kept_running(redis);
     if (redis->served[0] && evb_redis_has_moved(redis))
         redis->stream.moved_ms = redis->stream.facts.server_ms;
     show_server(redis, redis->served, sizeof redis->served);

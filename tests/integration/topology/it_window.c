@@ -151,6 +151,45 @@ START_TEST(idle_bus_frees_its_window)
 }
 END_TEST
 
+START_TEST(quiet_publisher_frees_its_window_in_time)
+{
+    enum { PAUSE_MS = 2000 };
+    open_publisher(NULL, NULL);
+    pass_heartbeats(1);
+    for (int ms = 0; ms < 2 * WINDOW_MS; ms += PAUSE_MS) {
+        publish(1);
+        ck_assert(clock_advance(PAUSE_MS, NULL));
+    }
+    ck_assert_int_le(evbus_stat(bus, "failover_events"), (WINDOW_MS + 2 * HEARTBEAT_MS) / PAUSE_MS);
+}
+END_TEST
+
+/* The time to live of a scheduled event begins when it is due. */
+START_TEST(nothing_is_resent_after_its_time_to_live)
+{
+    static const struct {
+        int ttl_ms, delay_ms;
+    } events[] = {{40000, 0}, {600000, 0}, {40000, 600000}};
+    open_publisher(NULL, NULL);
+    for (size_t i = 0; i < sizeof events / sizeof *events; i++) {
+        evbus_event *event = evbus_event_new("order.paid");
+        must(evbus_event_set_ttl(event, events[i].ttl_ms) == 0 &&
+             evbus_event_set_delay(event, events[i].delay_ms) == 0);
+        must(evbus_publish_event(bus, event, 0) > 0);
+        evbus_event_unref(event);
+    }
+    flush();
+
+    server_kill(server);
+    expect_mode(bus, EVBUS_MODE_DEGRADED, SOON);
+    ck_assert(clock_advance(40000, NULL));
+    server_run(server);
+    reconnect();
+    ck_assert_int_eq(count_stored(), 1);
+    ck_assert_int_eq(server_command(server, "ZCARD evbus:later:{0}"), 1);
+}
+END_TEST
+
 START_TEST(window_does_not_age_while_writes_are_refused)
 {
     open_publisher(NULL, NULL);
@@ -240,6 +279,8 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, resent_events_are_counted_once, 120);
     suite_add(suite, NULL, resent_events_take_no_room_from_new_ones, 120);
     suite_add(suite, NULL, idle_bus_frees_its_window, 120);
+    suite_add_realtime(suite, NULL, quiet_publisher_frees_its_window_in_time, 120);
+    suite_add(suite, NULL, nothing_is_resent_after_its_time_to_live, 120);
     suite_add(suite, NULL, window_does_not_age_while_writes_are_refused, 120);
     suite_add(suite, NULL, flush_during_an_outage_is_not_undone, 120);
     suite_add(suite, NULL, restart_after_a_flush_restores_only_later_events, 120);

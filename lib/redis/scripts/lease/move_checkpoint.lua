@@ -44,6 +44,7 @@ if is_held() then return 'held' end
 
 allow_oom(key)
 for _, field in ipairs(fields) do
+  redis.call('HDEL', key, (string.gsub(field, '^place', 'finished')))
   if field == 'place' then
     redis.call('HSET', key, field, to, 'epoch', epoch)
   else

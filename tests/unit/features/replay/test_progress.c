@@ -199,7 +199,7 @@ static void read_one(void)
     if (w.reading < 0) {
         w.reading = seek(&progress->cursor, &rolled_back);
         if (rolled_back)
-            evb_progress_roll_back(progress, progress->cursor.at);
+            evb_progress_roll_back(progress, progress->cursor.at, 0);
         else if (w.reading == w.first && w.first > 0)
             evb_progress_expect_duplicates(progress);
     }
@@ -335,7 +335,7 @@ static void heartbeat(void)
 
 static void start_process(void)
 {
-    static const struct evb_progress_hooks hooks = {stop_reading, has_bus_events, NULL};
+    static const struct evb_progress_hooks hooks = {stop_reading, has_bus_events, NULL, NULL};
     static const enum evb_progress_state states[] = {EVB_PROGRESS_LIVE, EVB_PROGRESS_SEEKING,
                                                      EVB_PROGRESS_PAUSED, EVB_PROGRESS_PAUSED};
     evb_progress_init(&w.progress, states[w.kind], &w.bus_cursor, &hooks);
@@ -507,8 +507,32 @@ START_TEST(rereading_across_a_long_pause_repeats_nothing)
         event_of((struct entry){{3 * (uint64_t)EVB_SEEN_IDLE_MS, 3}, 1, 1}, EVBUS_ORIGIN_REPLAY);
     evb_progress_offer(&w.progress, &before, EVB_PROGRESS_STORED, count, &delivered);
     evb_progress_offer(&w.progress, &after, EVB_PROGRESS_STORED, count, &delivered);
-    evb_progress_roll_back(&w.progress, (struct evb_position){999, 1});
+    evb_progress_roll_back(&w.progress, (struct evb_position){999, 1}, 0);
     evb_progress_offer(&w.progress, &before, EVB_PROGRESS_STORED, count, &delivered);
+    ck_assert_int_eq(delivered, 2);
+    evb_progress_fini(&w.progress);
+}
+END_TEST
+
+START_TEST(a_reread_skips_older_events_until_it_finds_a_later_one)
+{
+    int delivered = 0;
+    struct evb_position at;
+    w = (struct world){.kind = DURABLE};
+    start_process();
+    evbus_event older = event_of((struct entry){{1000, 2}, 0, 1}, EVBUS_ORIGIN_REPLAY);
+    evbus_event later = event_of((struct entry){{5000, 3}, 0, 2}, EVBUS_ORIGIN_REPLAY);
+    evbus_event after_step = event_of((struct entry){{2000, 4}, 0, 3}, EVBUS_ORIGIN_REPLAY);
+    evb_progress_start(&w.progress, &(struct evb_checkpoint){{4000, 0}, ""});
+    evb_progress_roll_back(&w.progress, (struct evb_position){999, 1}, 4000);
+    evb_progress_disconnect(&w.progress);
+
+    evb_progress_offer(&w.progress, &older, EVB_PROGRESS_STORED, count, &delivered);
+    ck_assert_int_eq(delivered, 0);
+    ck_assert(evb_progress_checkpoint(&w.progress, &at));
+    ck_assert_uint_eq(at.ms, 4000);
+    evb_progress_offer(&w.progress, &later, EVB_PROGRESS_STORED, count, &delivered);
+    evb_progress_offer(&w.progress, &after_step, EVB_PROGRESS_STORED, count, &delivered);
     ck_assert_int_eq(delivered, 2);
     evb_progress_fini(&w.progress);
 }
@@ -522,6 +546,7 @@ int main(int argc, char **argv)
     suite_set_timeout(tests, 60);
     tcase_add_loop_test(tests, no_loss_no_duplicate_and_a_safe_checkpoint, 0, KINDS);
     tcase_add_test(tests, a_forged_number_hides_nothing);
+    tcase_add_test(tests, a_reread_skips_older_events_until_it_finds_a_later_one);
     tcase_add_test(tests, falling_behind_first_reads_from_that_event);
     tcase_add_test(tests, silent_publishers_are_forgotten);
     tcase_add_test(tests, rereading_across_a_long_pause_repeats_nothing);

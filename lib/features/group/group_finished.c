@@ -1,0 +1,300 @@
+/* group_finished.c - see group_finished.h. */
+#include "features/group/group_finished.h"
+#include "base/alloc.h"
+#include "base/clock.h"
+#include "base/minmax.h"
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+enum {
+    KEEP_MS = 300000, /* how long jobs are remembered, here and in Redis */
+    RING_LEAST = 64,
+    RING_MOST = 131072, /* 2 MiB */
+    HASH_MOST = 262144, /* about 19 MB */
+    CALL_FIELDS = 256,
+    COUNT_EVERY = 1024, /* jobs; a restart that loses nothing adds at most these to the hash */
+};
+/* While a bus resends, it makes the other members wait. On a full Redis, the resending may depend
+ * on their work, so that has a limit. */
+enum { LOOK_MS = 100, WAIT_MS = 1500, WAIT_MOST_MS = 15000 };
+
+#define HAS_FOLLOW_UPS UINT64_C(1) /* the lowest bit of a fingerprint in the ring */
+
+/* Unlike evb_hash(), it has no seed. */
+static uint64_t mix(uint64_t hash, uint64_t word)
+{
+    hash = (hash ^ word) * UINT64_C(0xbf58476d1ce4e5b9);
+    hash = (hash ^ hash >> 32) * UINT64_C(0x94d049bb133111eb);
+    return hash ^ hash >> 29;
+}
+
+static uint64_t mix_text(uint64_t hash, const char *text, size_t length)
+{
+    for (size_t at = 0; at < length; at += sizeof(uint64_t)) {
+        uint64_t word = 0; /* machines of another byte order just run the job */
+        memcpy(&word, text + at, length - at < sizeof word ? length - at : sizeof word);
+        hash = mix(hash, word);
+    }
+    return hash;
+}
+
+uint64_t evb_finished_print(const struct evb_group *group, const evbus_event *event)
+{
+    if (!event)
+        return mix_text(0, group->name.key, strlen(group->name.key));
+    if (!event->node.ptr || !event->seq)
+        return 0;
+    uint64_t hash = mix_text(group->resent.print, event->node.ptr, EVB_NODE_LENGTH);
+    return mix(hash, event->seq) & ~HAS_FOLLOW_UPS;
+}
+
+const char *evb_finished_field(uint64_t print, char text[EVB_PRINT_TEXT])
+{
+    snprintf(text, EVB_PRINT_TEXT, "%" PRIx64, print);
+    return text;
+}
+
+/* ---- the hash ---- */
+
+static int64_t server_ms(const struct evb_groups *all)
+{
+    return evb_server_clock_now_ms(&evb_redis_recovery(all->redis)->clock);
+}
+
+static void on_listed(const struct evb_reply *reply, void *user)
+{
+    struct evb_groups *all = user;
+    if (!reply) /* Redis may keep running, and yet lack these fields */
+        all->finished.state = EVB_FINISHED_DUE;
+}
+
+static void send_fields(struct evb_groups *all)
+{
+    struct evb_words *fields = &all->finished.fields;
+    struct evb_args args = {0};
+    if (fields->count == 0)
+        return;
+    EVB_WORDS(&args.keys, all->wire.finished);
+    EVB_WORDS(&args.values, EVB_NUMBER(KEEP_MS), EVB_NUMBER(HASH_MOST));
+    evb_words_copy(&args.values, fields);
+    evb_buf_fini(&fields->encoded);
+    *fields = (struct evb_words){0};
+    if (!evb_redis_run(all->redis, EVB_SCRIPT_FINISHED, &args, on_listed, all))
+        all->finished.state = EVB_FINISHED_DUE;
+}
+
+static void put(struct evb_groups *all, uint64_t print, int64_t value)
+{
+    char field[EVB_PRINT_TEXT];
+    EVB_WORDS(&all->finished.fields, evb_finished_field(print, field), EVB_NUMBER(value));
+    if (all->finished.fields.count >= (size_t)2 * CALL_FIELDS)
+        send_fields(all);
+}
+
+/* If a follow-up may be lost and cannot be resent, only running the job again restores it. */
+static bool may_skip(const struct evb_groups *all, const struct evb_finished_job *job)
+{
+    return !(job->print & HAS_FOLLOW_UPS) ||
+           job->began_ms > all->bus->account.forgotten_ms + EVB_CLOCK_ROUGH_MS;
+}
+
+/* ---- the ring ---- */
+
+/* Each resending gives an event a new window, so jobs age only on a connection that lasts. */
+static int64_t horizon_ms(const struct evb_groups *all, int64_t now_ms)
+{
+    bool has_lasted = all->up_ms >= all->down_ms && now_ms - all->up_ms > KEEP_MS;
+    return has_lasted ? now_ms - KEEP_MS : all->finished.horizon_ms;
+}
+
+static struct evb_finished_job *job_at(const struct evb_finished_jobs *jobs, uint64_t number)
+{
+    return &jobs->ring[number & (jobs->room - 1)];
+}
+
+/* Without memory, the oldest jobs are forgotten. */
+static EVB_NOINLINE void grow(struct evb_finished_jobs *jobs)
+{
+    struct evb_finished_jobs old = *jobs;
+    uint64_t room = old.room ? 2 * old.room : RING_LEAST;
+    struct evb_finished_job *ring = evb_calloc(room, sizeof *ring);
+    if (!ring)
+        return;
+    jobs->ring = ring;
+    jobs->room = room;
+    for (uint64_t age = 1; age <= old.room; age++)
+        *job_at(jobs, old.count - age) = *job_at(&old, old.count - age);
+    evb_free(old.ring);
+}
+
+static void remember(struct evb_groups *all, struct evb_finished_job job)
+{
+    struct evb_finished_jobs *jobs = &all->finished;
+    if (!jobs->ring || (jobs->room < RING_MOST &&
+                        job_at(jobs, jobs->count)->began_ms > horizon_ms(all, job.began_ms)))
+        grow(jobs);
+    if (jobs->ring)
+        *job_at(jobs, jobs->count++) = job;
+}
+
+static bool has_published(const struct evb_input *input)
+{
+    return input && atomic_load_explicit(&input->run.events, memory_order_relaxed) > 0;
+}
+
+/* A binding's call cannot be attributed to a job, so it counts for all that are running. */
+void evb_finished_note(struct evb_hold *hold)
+{
+    struct evb_groups *all = hold->group->all;
+    const struct evb_input *input = hold->input;
+    int64_t began_us = input ? atomic_load(&input->run.began_us) : 0;
+    if (!hold->print || began_us <= atomic_load(&all->bus->changed_us)) {
+        evb_finished_retract(hold);
+        return;
+    }
+
+    bool has_follow_ups = has_published(input) || has_published(atomic_load(&input->batch));
+    struct evb_finished_job job = {hold->print | has_follow_ups, began_us / 1000};
+    remember(all, job);
+    if (hold->is_listed && all->finished.state == EVB_FINISHED_LISTED && may_skip(all, &job))
+        put(all, hold->print, 0);
+    else
+        evb_finished_retract(hold);
+    hold->is_listed = false;
+}
+
+/* ---- running jobs, and starts ---- */
+
+void evb_finished_retract(struct evb_hold *hold)
+{
+    if (hold->is_listed)
+        put(hold->group->all, hold->print, 1);
+    hold->is_listed = false;
+}
+
+void evb_finished_note_start(struct evb_group *group, int64_t start_ms)
+{
+    group->resent.start_ms = start_ms;
+    group->resent.seen_ms =
+        evb_server_clock_latest_ms(&evb_redis_recovery(group->all->redis)->clock);
+    group->resent.seen_mono_ms = evb_clock_mono_ms();
+}
+
+/* If this process dies, their copies wait as long as a takeover would. */
+void evb_finished_renew(struct evb_group *group)
+{
+    struct evb_groups *all = group->all;
+    EVB_LIST_EACH(&group->hand, node) {
+        const struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        if (hold->is_listed)
+            put(all, hold->print, server_ms(all) + all->reclaim_ms);
+    }
+}
+
+/* Members continue with the jobs of an earlier connection, while Redis may deliver their copies. */
+static void list_group(struct evb_group *group)
+{
+    struct evb_groups *all = group->all;
+    const struct evb_group_resent *resent = &group->resent;
+    EVB_LIST_EACH(&group->hand, node) {
+        struct evb_hold *hold = evb_container(node, struct evb_hold, node);
+        hold->is_listed = hold->is_stale && hold->print;
+    }
+    evb_finished_renew(group);
+
+    if (resent->seen_mono_ms > all->finished.horizon_ms && resent->seen_mono_ms <= all->down_ms) {
+        char field[EVB_PRINT_TEXT];
+        EVB_WORDS(&all->finished.fields, evb_finished_field(resent->print, field));
+        evb_words_printf(&all->finished.fields, "%" PRId64 " %" PRId64, resent->start_ms,
+                         resent->seen_ms);
+    }
+}
+
+/* ---- after a reconnect ---- */
+
+/* The newest jobs go first, in case the hash fills. */
+static void on_count(const struct evb_reply *reply, void *user)
+{
+    struct evb_groups *all = user;
+    struct evb_finished_jobs *jobs = &all->finished;
+    jobs->state = reply ? EVB_FINISHED_LISTED : EVB_FINISHED_DUE;
+    if (!reply)
+        return;
+
+    EVB_LIST_EACH(&all->list, node)
+        list_group(evb_group_at(node));
+    jobs->stored = evb_reply_fits(reply, "$") ? strtoull(reply->text, NULL, 10) : 0;
+    for (uint64_t n = jobs->count; n > jobs->stored && jobs->count - n < jobs->room; n--) {
+        const struct evb_finished_job *job = job_at(jobs, n - 1);
+        if (job->began_ms > jobs->horizon_ms && may_skip(all, job))
+            put(all, job->print & ~HAS_FOLLOW_UPS, 0);
+    }
+    send_fields(all);
+    evb_group_send_soon(all);
+}
+
+static void make_others_wait(struct evb_groups *all)
+{
+    struct evb_finished_jobs *jobs = &all->finished;
+    int64_t now_ms = evb_clock_mono_ms();
+    bool has_jobs = jobs->count > 0 && job_at(jobs, jobs->count - 1)->began_ms > jobs->horizon_ms;
+    evb_group_wake_at(all, now_ms + LOOK_MS);
+    if (!has_jobs || now_ms - all->up_ms > WAIT_MOST_MS || now_ms - jobs->waited_ms < WAIT_MS / 3)
+        return;
+    jobs->waited_ms = now_ms;
+    EVB_WORDS(&jobs->fields, EVB_FINISHED_WAIT, EVB_NUMBER(server_ms(all) + WAIT_MS));
+}
+
+void evb_finished_on_link_up(struct evb_groups *all)
+{
+    if (all->down_ms && evb_redis_may_have_lost(all->redis))
+        all->finished.state = EVB_FINISHED_DUE;
+}
+
+void evb_finished_on_link_down(struct evb_groups *all)
+{
+    all->finished.horizon_ms = horizon_ms(all, evb_clock_mono_ms());
+}
+
+static void store_count(struct evb_groups *all)
+{
+    struct evb_finished_jobs *jobs = &all->finished;
+    const char *count = EVB_NUMBER((int64_t)jobs->count), *keep = EVB_NUMBER(KEEP_MS);
+    const char *words[] = {"SET", all->wire.finished_count, count, "PX", keep, NULL};
+    if (evb_redis_send(all->redis, words, evb_redis_ignore, all))
+        jobs->stored = jobs->count;
+}
+
+void evb_finished_send(struct evb_groups *all, bool is_heartbeat)
+{
+    struct evb_finished_jobs *jobs = &all->finished;
+    if (!evb_group_is_ready(all) || all->phase >= EVB_GROUPS_SETTLING)
+        return;
+    if (jobs->state == EVB_FINISHED_DUE && atomic_load(&all->bus->account.resent.events) > 0)
+        make_others_wait(all);
+    else if (jobs->state == EVB_FINISHED_DUE &&
+             evb_redis_send(all->redis, (const char *[]){"GET", all->wire.finished_count, NULL},
+                            on_count, all))
+        jobs->state = EVB_FINISHED_ASKED;
+    send_fields(all);
+
+    if (jobs->state == EVB_FINISHED_LISTED &&
+        jobs->count - jobs->stored >= (is_heartbeat ? 1 : COUNT_EVERY))
+        store_count(all);
+}
+
+void evb_finished_leave(struct evb_groups *all)
+{
+    const char *words[] = {"PEXPIRE", all->wire.finished_count, "0", NULL};
+    send_fields(all);
+    if (all->finished.stored > 0)
+        evb_redis_send(all->redis, words, evb_redis_ignore, all);
+}
+
+void evb_finished_fini(struct evb_finished_jobs *jobs)
+{
+    evb_buf_fini(&jobs->fields.encoded);
+    evb_free(jobs->ring);
+}
