@@ -13,8 +13,17 @@ static int send_invoice(evbus_sub *sub, evbus_event *job, void *bus)
         return -1; /* retried, and then a dead letter */
     printf("invoice for order %s\n", order);
 
-    /* A redelivered job can publish this follow-up again. */
-    int rc = evbus_publish(bus, "invoice.sent", evbus_event_data(job, NULL));
+    /* A redelivered job publishes this follow-up again. Its id comes
+     * from the job, so that subscribers can recognize the duplicate. */
+    char id[128];
+    snprintf(id, sizeof id, "invoices:order-%s", order);
+    size_t length;
+    const char *json = evbus_event_data(job, &length);
+    evbus_event *sent = evbus_event_new("invoice.sent");
+    evbus_event_set_id(sent, id);
+    evbus_event_set_json(sent, json, length);
+    int rc = evbus_publish_event(bus, sent, 0);
+    evbus_event_unref(sent);
     return rc < 0 ? -1 : 0; /* 0 acknowledges the job */
 }
 
