@@ -800,7 +800,6 @@ static bool settle(struct evb_groups *all)
 static void end_all(struct evb_groups *all)
 {
     evb_group_part_of(all->part)->groups = NULL;
-    evb_redis_forget(all->redis, all);
     EVB_LIST_EACH(&all->list, node) {
         struct evb_group *group = evb_group_at(node);
         evb_resent_return_all(group);
@@ -809,6 +808,7 @@ static void end_all(struct evb_groups *all)
             leave_group(group, evb_member_at(at));
         group_remove(group);
     }
+    evb_redis_forget(all->redis, all);
     groups_free(all);
 }
 

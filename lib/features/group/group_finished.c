@@ -16,9 +16,7 @@ enum {
     CALL_FIELDS = 256,
     COUNT_EVERY = 1024, /* jobs; a restart that loses nothing adds at most these to the hash */
 };
-/* While a bus resends, it makes the other members wait. On a full Redis, the resending may depend
- * on their work, so that has a limit. */
-enum { LOOK_MS = 100, WAIT_MS = 1500, WAIT_MOST_MS = 15000 };
+enum { LOOK_MS = 100, WAIT_MS = 1500 }; /* while the bus resends */
 
 #define HAS_FOLLOW_UPS UINT64_C(1) /* the lowest bit of a fingerprint in the ring */
 
@@ -70,6 +68,12 @@ static void on_listed(const struct evb_reply *reply, void *user)
         all->finished.state = EVB_FINISHED_DUE;
 }
 
+static void clear_fields(struct evb_finished_jobs *jobs)
+{
+    evb_buf_fini(&jobs->fields.encoded);
+    jobs->fields = (struct evb_words){0};
+}
+
 static void send_fields(struct evb_groups *all)
 {
     struct evb_words *fields = &all->finished.fields;
@@ -79,8 +83,7 @@ static void send_fields(struct evb_groups *all)
     EVB_WORDS(&args.keys, all->wire.finished);
     EVB_WORDS(&args.values, EVB_NUMBER(KEEP_MS), EVB_NUMBER(HASH_MOST));
     evb_words_copy(&args.values, fields);
-    evb_buf_fini(&fields->encoded);
-    *fields = (struct evb_words){0};
+    clear_fields(&all->finished);
     if (!evb_redis_run(all->redis, EVB_SCRIPT_FINISHED, &args, on_listed, all))
         all->finished.state = EVB_FINISHED_DUE;
 }
@@ -239,9 +242,8 @@ static void make_others_wait(struct evb_groups *all)
 {
     struct evb_finished_jobs *jobs = &all->finished;
     int64_t now_ms = evb_clock_mono_ms();
-    bool has_jobs = jobs->count > 0 && job_at(jobs, jobs->count - 1)->began_ms > jobs->horizon_ms;
     evb_group_wake_at(all, now_ms + LOOK_MS);
-    if (!has_jobs || now_ms - all->up_ms > WAIT_MOST_MS || now_ms - jobs->waited_ms < WAIT_MS / 3)
+    if (now_ms - jobs->waited_ms < WAIT_MS / 3)
         return;
     jobs->waited_ms = now_ms;
     EVB_WORDS(&jobs->fields, EVB_FINISHED_WAIT, EVB_NUMBER(server_ms(all) + WAIT_MS));
@@ -249,8 +251,10 @@ static void make_others_wait(struct evb_groups *all)
 
 void evb_finished_on_link_up(struct evb_groups *all)
 {
-    if (all->down_ms && evb_redis_may_have_lost(all->redis))
-        all->finished.state = EVB_FINISHED_DUE;
+    if (!all->down_ms || !evb_redis_may_have_lost(all->redis))
+        return;
+    all->finished.state = EVB_FINISHED_DUE;
+    clear_fields(&all->finished); /* the follow-ups of these jobs may be lost */
 }
 
 void evb_finished_on_link_down(struct evb_groups *all)
@@ -295,6 +299,6 @@ void evb_finished_leave(struct evb_groups *all)
 
 void evb_finished_fini(struct evb_finished_jobs *jobs)
 {
-    evb_buf_fini(&jobs->fields.encoded);
+    clear_fields(jobs);
     evb_free(jobs->ring);
 }

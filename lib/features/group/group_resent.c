@@ -9,8 +9,9 @@
 #include <string.h>
 
 enum {
-    RECONNECT_MS = 3000, /* how much later than this bus the other members may return */
-    AGAIN_MS = 250,      /* between lookups while a bus has more to list */
+    RECONNECT_MS = 3000,  /* how much later than this bus the other members may return */
+    AGAIN_MS = 250,       /* between lookups while a bus has more to list */
+    WAIT_MOST_MS = 18000, /* on a full Redis, its resending may depend on these jobs */
     POSTPONE_MS = 1000
 };
 enum { WAIT, START, FIRST_JOB }; /* the fields of a lookup */
@@ -72,10 +73,18 @@ static const char *value_at(const struct evb_reply *reply, size_t index)
     return exists ? reply->item[index]->text : NULL;
 }
 
-static bool is_future(const struct evb_groups *all, const char *time)
+/* A time that is further ahead than `most_ms` is from before the clock was set back. */
+static bool is_future(const struct evb_groups *all, const char *time, int64_t most_ms)
 {
-    return time && strtoll(time, NULL, 10) >
-                       evb_server_clock_now_ms(&evb_redis_recovery(all->redis)->clock);
+    int64_t now_ms = evb_server_clock_now_ms(&evb_redis_recovery(all->redis)->clock);
+    int64_t ms = time ? strtoll(time, NULL, 10) : 0;
+    return ms > now_ms && ms - now_ms <= most_ms;
+}
+
+static bool expects_more(const struct evb_groups *all, const struct evb_reply *reply)
+{
+    return evb_clock_mono_ms() - all->up_ms < WAIT_MOST_MS &&
+           is_future(all, value_at(reply, WAIT), INT64_MAX);
 }
 
 static bool precedes_start(const struct held *held, const char *start)
@@ -111,13 +120,13 @@ static bool decide(struct evb_group *group, struct held *held, const struct evb_
                    const char *value)
 {
     bool is_done = (value && !strcmp(value, "0")) || precedes_start(held, value_at(reply, START));
-    if (!is_done && held->print && is_future(group->all, value_at(reply, WAIT)))
+    if (!is_done && held->print && expects_more(group->all, reply))
         return false;
 
     evb_list_remove(&held->node);
     if (is_done) {
         skip(group, held->hold);
-    } else if (is_future(group->all, value)) {
+    } else if (is_future(group->all, value, 2 * group->all->reclaim_ms)) {
         held->hold->due_ms = evb_clock_mono_ms() + POSTPONE_MS;
         evb_group_requeue_hold(group, held->hold, EVB_BACK_UNBEGUN_DELAYED);
     } else {
@@ -127,7 +136,6 @@ static bool decide(struct evb_group *group, struct held *held, const struct evb_
     return true;
 }
 
-/* A handler that runs meanwhile may end the bus, so the list is read anew for each entry. */
 static void on_looked_up(const struct evb_reply *reply, void *user)
 {
     struct evb_group *group = user;

@@ -376,6 +376,6 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, deleted_group_runs_everything_again, 120);
     suite_add(suite, NULL, reconnecting_to_a_running_server_lists_nothing, 120);
     suite_add(suite, NULL, restart_that_loses_nothing_lists_only_the_last_jobs, 120);
-    suite_add(suite, NULL, members_wait_while_another_has_more_to_list, 120);
+    suite_add_realtime(suite, NULL, members_wait_while_another_has_more_to_list, 120);
     return suite_run(suite, argc, argv);
 }
