@@ -47,4 +47,5 @@ def call_before_os_exit(hook: Callable[[], None]) -> None:
         finally:  # also after Ctrl-C
             real_exit(status)
 
+    call_and_exit.__module__ = "os"  # pickle looks it up there, and posix still has the real one
     os._exit = call_and_exit

@@ -71,6 +71,9 @@ for job in jobs:
             self.assertEqual(len(bus.history(type="rq.result").result(30)), 1)
             self.assertEqual([group["in_hand"] for group in bus.groups("rq.job").result(30)], [1])
 
+    def test_os_exit_can_be_pickled(self) -> None:
+        self.check("import pickle\nprint(pickle.loads(pickle.dumps(os._exit)) is os._exit)", "True\n")
+
     def test_os_exit_gives_up_in_an_outage(self) -> None:
         self.check("bus.publish('n')\nos._exit(4)", status=4, url="unix:///nonexistent", errors="1 event still waits")
 
