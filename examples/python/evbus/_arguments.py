@@ -20,6 +20,7 @@ Seconds = Union[float, timedelta, str]  # a text is a number, or has a unit: "50
 
 log = logging.getLogger("evbus")
 
+IS_OWN_REASON = "_is_own_reason"  # marks an exception whose message the package has written as a reason
 INT_MAX = 2**31 - 1
 LARGEST = 10**18 - 1  # fits an int64_t, and the digits that an envelope allows for a ttl
 LONGEST_WAIT = 1e9  # seconds; Python's locks refuse an infinite timeout
@@ -64,6 +65,13 @@ def as_reason(parameter: str, value: object) -> Optional[str]:
     with suppress(BaseException):
         message = str(value).replace("\0", "?").encode(errors="replace").decode()
     return message or type(value).__name__
+
+
+def as_failure(value: object) -> Optional[str]:
+    """Like as_reason(), with an exception's class: the message of a KeyError is only the key."""
+    reason, name = as_reason("reason", value), type(value).__name__
+    is_complete = not isinstance(value, BaseException) or reason == name or hasattr(value, IS_OWN_REASON)
+    return reason if is_complete else f"{name}: {reason}"
 
 
 def as_path(parameter: str, value: object) -> str:

@@ -10,7 +10,16 @@ from ctypes import byref, c_char, c_void_p
 from datetime import date, datetime, timedelta, timezone
 from typing import Any, Callable, Dict, Generic, List, Mapping, Optional, Tuple, TypeVar, Union
 
-from ._arguments import Name, Seconds, as_milliseconds, as_optional_text, as_reason, as_redelivery_ms, as_text
+from ._arguments import (
+    Name,
+    Seconds,
+    as_failure,
+    as_milliseconds,
+    as_optional_text,
+    as_reason,
+    as_redelivery_ms,
+    as_text,
+)
 from ._arguments import as_ttl_ms, as_utc, misuse, refusal
 from ._changes import check_unchanged, watch_attrs, watch_data
 from ._json import as_json_text, from_json, simplified, to_json
@@ -414,14 +423,12 @@ class Event:
 
     def nack(self, delay: Optional[Seconds] = None, reason: Optional[Reason] = None) -> None:
         """Report a failure. Where it is retried, that happens after `delay` seconds or the usual time."""
-        api.evbus_event_fail(
-            self.handle, -1 if delay is None else as_redelivery_ms(delay), as_reason("reason", reason)
-        )
+        api.evbus_event_fail(self.handle, -1 if delay is None else as_redelivery_ms(delay), as_failure(reason))
         self._completed = True
 
     def reject(self, reason: Optional[Reason] = None) -> None:
         """Report a permanent failure. In a group it becomes a dead letter immediately."""
-        api.evbus_event_reject(self.handle, as_reason("reason", reason))
+        api.evbus_event_reject(self.handle, as_failure(reason))
         self._completed = True
 
     def requeue(self) -> None:

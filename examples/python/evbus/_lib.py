@@ -136,6 +136,7 @@ class BusHandle(Handle):
     close_timeout = 0.0
     close_waited = 0.0  # the sum of the timeouts that closing has exceeded
     publish_wait = 0.0
+    retry_delay = 0.0  # the setting group.retry.delay
     flush_timeout: Optional[float] = None  # as that of evbus_flush_async()
     inherits = False  # the setting correlation.inherit
     has_pulled = False  # the program has taken an event from an iterator

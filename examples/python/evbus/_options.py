@@ -225,6 +225,7 @@ class Settings:
         bus.pid = os.getpid()
         bus.close_timeout = as_seconds("close_timeout", self.get("close.timeout"))
         bus.publish_wait = as_seconds("publish_wait", self.get("publish.wait"))
+        bus.retry_delay = as_seconds("group_retry_delay", self.get("group.retry.delay"))
         if not (as_seconds("outbox_age", self.get("outbox.age")) or self.get("outbox.file")):
             bus.flush_timeout = FLUSH_TIMEOUT
         bus.inherits = self.get("correlation.inherit").lower() in ("yes", "on", "true", "1")

@@ -12,9 +12,9 @@ import traceback
 import weakref
 from contextlib import suppress
 from ctypes import byref
-from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, MutableMapping, Optional, TypeVar
+from typing import AsyncIterator, Awaitable, Callable, Dict, Iterator, List, MutableMapping, Optional, TypeVar
 
-from ._answer import patient, timed_out
+from ._answer import SLICE, patient, timed_out
 from ._arguments import Seconds, as_timeout, check_callable, log, refusal
 from ._correlation import enter_handler
 from ._event import Event
@@ -34,6 +34,7 @@ SHARING_LINE = (
 
 STATISTICS = ("delivered", "failed", "dropped", "queued", "peak", "polled", "leading", "lag_ms", "slow", "caught_up")
 EXPLICIT = ("leader", "claim", "poll", "concurrency")  # options of a loop that need ack=explicit
+RETRY_DELAY_MAX = 30.0  # seconds, as for the library's endless retries
 
 # For each task, the latest event that aget() has given it from each subscription, by the subscription's id.
 _held: MutableMapping[object, MutableMapping[int, Event]] = weakref.WeakKeyDictionary()
@@ -100,6 +101,7 @@ class Events(Subscription):
         self._ends_by_itself = not self.settles and options.get("ack") != "call"  # when the next event is taken
         self._warns_of_sharing = self._has_inputs and not self._explicit
         self._last: Optional[weakref.ref[Event]] = None
+        self._unfinished: List[Event] = []  # that feed() has left; they come before a pull, which would complete them
         room: Options = {}
         if self._explicit:
             refuse_resumable(options)
@@ -200,6 +202,8 @@ class Events(Subscription):
         raise error(Code.ETIMEDOUT, f"no event came within {timeout_ms} ms")
 
     def _take(self, queue: Queue, timeout_ms: int) -> Optional[Event]:
+        if self._unfinished:
+            return self._take_unfinished(queue)
         handle = EventHandle()
         self._finish_last()
         self._pull_past_limit()
@@ -215,6 +219,15 @@ class Events(Subscription):
         if self._has_inputs:
             self._enter(event)
         self._bus.has_pulled = True
+        return event
+
+    def _take_unfinished(self, queue: Queue) -> Optional[Event]:
+        if self._bus.closing:
+            queue.end()
+            return None
+        event = self._unfinished.pop(0)
+        event._completed = False
+        self._enter(event)
         return event
 
     def _enter(self, event: Event) -> None:
@@ -263,7 +276,7 @@ class Events(Subscription):
     async def feed(self, handler: Callable[[Event], Awaitable[object]]) -> None:
         """Call a coroutine function with each event, one after the other. Bus.subscribe() does more.
 
-        With durable alone, an event whose call raises is skipped, because such a subscription takes no results.
+        A call that raises is retried as a handler's would be. With durable alone, that is until it succeeds.
         """
         check_callable("handler", handler)
 
@@ -274,14 +287,46 @@ class Events(Subscription):
             finally:
                 event._has_returned = True
 
-        async for event in self:
+        async def succeeds(event: Event) -> bool:
+            event._has_returned = False
             try:
                 await await_in(contextvars.copy_context(), call(event))
             except Exception as problem:
                 log.exception(FAILURE_LINE, self.pattern, type(problem).__name__, event.id)
                 if self.settles:
                     with suppress(Error):
-                        event.nack()
+                        event.nack(reason=problem)
+                return False
+            return True
+
+        async for event in self:
+            if not (self._has_inputs and self._ends_by_itself):
+                await succeeds(event)
+            elif not await self._repeat(succeeds, event):
+                return
+
+    async def _repeat(self, succeeds: Callable[[Event], Awaitable[bool]], event: Event) -> bool:
+        """For durable alone, which takes no results. False: the subscription or the bus has ended first."""
+        delay, is_done = self._bus.retry_delay, False
+        try:
+            while not await succeeds(event):
+                if not await self._pause(delay):
+                    return False
+                delay = max(delay, min(2 * delay, RETRY_DELAY_MAX))
+            is_done = True
+            return True
+        finally:  # also if the task is cancelled
+            if not is_done:
+                self._unfinished.append(event)
+
+    async def _pause(self, seconds: float) -> bool:
+        end = time.monotonic() + seconds
+        while True:
+            await asyncio.sleep(min(SLICE, end - time.monotonic()))
+            if self._queue is None or self._bus.closing:
+                return False
+            if time.monotonic() >= end:
+                return True
 
     def _acknowledge(self, event: Event) -> None:
         self._pull_past_limit()

@@ -12,7 +12,7 @@ import traceback
 from contextlib import nullcontext
 from typing import List, Optional
 
-from ._arguments import Seconds, as_seconds
+from ._arguments import IS_OWN_REASON, Seconds, as_seconds
 from ._calls import Call
 from ._correlation import enter_handler
 from ._event import Event
@@ -311,8 +311,9 @@ class _Run:
         except asyncio.CancelledError as problem:
             if not expired or self.finished.done():
                 raise
-            reason = f"its handler timed out after {round(self._timeout * 1000)} ms (option timeout)"
-            raise TimeoutError(reason) from problem  # the cause shows where the handler was waiting
+            timeout = TimeoutError(f"its handler timed out after {round(self._timeout * 1000)} ms (option timeout)")
+            setattr(timeout, IS_OWN_REASON, True)
+            raise timeout from problem  # the cause shows where the handler was waiting
         finally:
             timer.cancel()
             if expired:

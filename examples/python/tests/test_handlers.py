@@ -106,6 +106,22 @@ class Threads(WithRedis):
                     letters = until(lambda: bus.history(type, dead=True).result(5))
                 self.assertIn("which nothing", letters[0].attrs["dead.reason"])
 
+    def test_a_reason_names_the_class_of_its_exception(self) -> None:
+        tariffs: dict[str, int] = {}
+        handlers: dict[str, Any] = {
+            "KeyError: 'tariff'": lambda event: tariffs["tariff"],
+            "ValueError: no card": lambda event: event.reject(ValueError("no card")),
+            "OSError": lambda event: event.nack(reason=OSError()),
+            "no card": lambda event: event.reject("no card"),
+        }
+        bus = self.open()
+        with self.assertLogs("evbus"):
+            for number, (reason, handler) in enumerate(handlers.items()):
+                bus.subscribe(f"job{number}", handler, group="crew", retries=0).wait(30)
+                bus.publish(f"job{number}")
+                letters = until(lambda: bus.history(f"job{number}", dead=True).result(30), 30)
+                self.assertEqual(letters[0].attrs["dead.reason"], reason)
+
     def test_a_returned_future_completes_the_event(self) -> None:
         bus = self.open(group_retry_delay="10ms")
         futures: list[Future[None]] = []
