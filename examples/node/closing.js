@@ -9,9 +9,6 @@ const { LONGEST } = require('./times.js');
 /** After the deadline: how long Redis has to take the returned events and the checkpoints, in milliseconds. */
 const GRACE = 250;
 
-/** How long a bus may send when the process exits, in milliseconds. */
-const EXIT_TIMEOUT = 5000;
-
 /** The exit statuses that are no crash. Frameworks such as Next.js exit with 130 at SIGINT and 143 at SIGTERM. */
 const STOPS = [0, 130, 143];
 
@@ -95,6 +92,7 @@ async function closeBus(bus, answers, subscriptions, timeout) {
  * @property {InstanceType<typeof import('./answers.js').Answers>} answers
  * @property {Set<InstanceType<typeof import('./subscription.js').Subscription>>} subscriptions
  * @property {(level: number, line: string) => void} log
+ * @property {number} closeMs the setting close.timeout
  * @property {boolean} [hasExited] the exit listener has run
  */
 
@@ -114,10 +112,14 @@ function crashAll(subscriptions) {
 process.on('exit', (code) => {
   const all = [...atExit.values()].flatMap(({ subscriptions }) => [...subscriptions]);
   if (isFailure(code)) crashAll(all);
+  for (const subscription of all) subscription.abandon();
 
+  const began = performance.now();
+  for (const { answers, closeMs } of atExit.values())
+    answers.ask('evbus_queue_close_bus', [closeMs], () => {}).catch(() => {}); // so that all close at once
   for (const bus of atExit.values()) {
-    for (const subscription of bus.subscriptions) subscription.abandon();
-    if (C.evbus_close(bus.handle, EXIT_TIMEOUT) !== 0) bus.log(ERROR, `the process ends: ${lastError()}`);
+    const left = Math.max(0, Math.ceil(began + bus.closeMs - performance.now()));
+    if (C.evbus_close(bus.handle, left) !== 0) bus.log(ERROR, `the process ends: ${lastError()}`);
     bus.hasExited = true;
     bus.answers.drain();
   }

@@ -131,7 +131,7 @@ class Bus {
     const log = toLog(logger);
 
     const opened = openBus(settings, { env, file });
-    const { handle, dump, queueSize, inherits, logsToStderr, logsWarnings, publishWaitMs } = opened;
+    const { handle, dump, queueSize, inherits, logsToStderr, logsWarnings, publishWaitMs, closeMs } = opened;
     try {
       this.#answers = withCorrelation(undefined, () => new Answers(handle));
     } catch (error) {
@@ -152,7 +152,7 @@ class Bus {
       inherits,
       isClosing: false,
     };
-    atExit.set(this, { handle, answers: this.#answers, subscriptions: this.#subscriptions, log });
+    atExit.set(this, { handle, answers: this.#answers, subscriptions: this.#subscriptions, log, closeMs });
     if (opened.server !== undefined) realBuses.set(this, opened.server);
     if (logger !== undefined || !logsToStderr) this.#answers.logTo(log, logger === null);
   }

@@ -85,6 +85,7 @@ function openBus(settings, { env = settings ? undefined : true, file }) {
         ? undefined
         : Number(C.evbus_config_get(config, 'queue.size')),
       publishWaitMs: parseDuration(C.evbus_config_get(config, 'publish.wait')),
+      closeMs: parseDuration(C.evbus_config_get(config, 'close.timeout')),
       inherits: isOn('correlation.inherit'),
       handle: buses.open(config),
     };

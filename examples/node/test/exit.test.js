@@ -4,6 +4,7 @@ import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { Bus } from '../index.js';
+import { until } from './helpers.js';
 import { Redis } from './redis.js';
 
 const module = JSON.stringify(`${import.meta.dirname}/../index.js`);
@@ -42,6 +43,32 @@ test('worker.terminate() sends the outbox', async () => {
     worker.on('message', () => worker.terminate());`);
   const bus = new Bus(redis.settings);
   assert.equal((await bus.history({ type: 'row.batch' })).length, 1);
+  await bus.close(60000);
+});
+
+test('the exit waits for close.timeout, once for all buses', async () => {
+  const { stdout, stderr } = await run(`${opening}
+    for (let i = 0; i < 3; i++) new Bus({ 'redis.path': '/nonexistent', 'close.timeout': '200ms' }).publish('row');
+    const { C } = require(${module}.replace('index.js', 'native.js'));
+    const close = C.evbus_close;
+    C.evbus_close = (bus, timeout) => (console.log(timeout), close(bus, timeout));`);
+  const timeouts = stdout.trim().split('\n').map(Number);
+  assert.ok(timeouts.length === 3 && timeouts[0] + timeouts[1] + timeouts[2] < 300, stdout);
+  assert.equal(stderr.match(/the process ends/g).length, 3);
+});
+
+test('the exit sends the batches of a bus while another waits for Redis', async () => {
+  const redis = new Redis();
+  await redis.start();
+  const exiting = run(`${opening}
+    new Bus({ 'redis.path': '/nonexistent', 'close.timeout': '1m' }).publish('row');
+    const bus = new Bus({ ...${JSON.stringify(redis.settings)}, 'close.timeout': '1m', 'batch.interval': '1h' });
+    bus.publish('row', 1, { batch: true });
+    process.exit();`);
+  const bus = new Bus(redis.settings);
+  await until(async () => (await bus.history({ type: 'row.batch' })).length === 1);
+  assert.ok(exiting.child.kill('SIGKILL'));
+  await assert.rejects(exiting, { signal: 'SIGKILL' });
   await bus.close(60000);
 });
 
