@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"reflect"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -83,6 +84,23 @@ func TestDecodeRoundsNoInteger(t *testing.T) {
 	want := map[string]any{"ids": []any{json.Number("9007199254740993"), float64(1<<53 - 1)}, "ratio": 0.12345678901234568}
 	if !reflect.DeepEqual(data, want) {
 		t.Errorf("the data is %#v", data)
+	}
+}
+
+// The conversion of the README.
+func TestTheTextOfAnIDIsExact(t *testing.T) {
+	ids := []int64{7, 1<<53 + 1, 1152921504606847000, -1152921504606847000, 1 << 60, math.MaxInt64}
+	for id := int64(1e16); id < 9e18; id += id / 64 {
+		ids = append(ids, id, id-id%1000)
+	}
+	for _, want := range ids {
+		var value any
+		must(t, (&evbus.Event{Data: []byte(fmt.Sprint(want))}).Decode(&value))
+		text, err := json.Marshal(value)
+		must(t, err)
+		if id, err := strconv.ParseInt(string(text), 10, 64); id != want {
+			t.Errorf("%d became %d: %v", want, id, err)
+		}
 	}
 }
 

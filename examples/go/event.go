@@ -73,6 +73,7 @@ func NewEvent(eventType string, data any) (*Event, error) {
 // Decode decodes the JSON data of the event into v, like json.Unmarshal. In an any, such as a field or a member
 // of a map[string]any, an integer that a float64 would round, such as a 64-bit id, becomes a json.Number. That
 // excludes types with an UnmarshalJSON method, and values to which an any pointed before the call.
+// Decode an id into an int64 if you can: int64(f) changes some that arrive as a float64.
 func (e *Event) Decode(v any) error { return unmarshal(e.Data, v) }
 
 // SetAttr sets an attribute to a string, or to any other value that can be encoded as JSON.

@@ -2,7 +2,7 @@
 'use strict';
 const { constants } = require('node:os');
 const { inspect, types } = require('node:util');
-const { wrongType } = require('./arguments.js');
+const { typeOf, wrongType } = require('./arguments.js');
 
 /** The longest time that the library's `int` parameters and Node's timers accept, in milliseconds. */
 const LONGEST = 2 ** 31 - 1;
@@ -145,7 +145,11 @@ function toMicroseconds(name, time) {
  * the caller of a callback.
  * @param {any} value
  */
-const looksLikeDuration = (value) => !isCoerced(value) && parseDuration(value?.timeout ?? value) > 0;
+function looksLikeDuration(value) {
+  const time = value?.timeout ?? value;
+  if (typeOf(time) === 'Temporal.Duration') return time.sign > 0; // some builds of Node.js have only a polyfill
+  return !isCoerced(value) && parseDuration(time) > 0;
+}
 
 module.exports = {
   DAY,

@@ -2,6 +2,7 @@
 'use strict';
 const { Buffer } = require('node:buffer');
 const { endianness } = require('node:os');
+const { markAsUntransferable } = require('node:worker_threads');
 const { C, check } = require('./native.js');
 
 const HEADER = 16;
@@ -11,6 +12,24 @@ const NO_ATTRS = '"attrs":{}}'.length;
 
 const littleEndian = endianness() === 'LE';
 const scratch = Buffer.allocUnsafeSlow(256 * 1024);
+
+/** An event that the program keeps holds its whole pool, and that of Buffer has 64 KiB. */
+const POOL_BYTES = 8192;
+let pool = new ArrayBuffer(0);
+let poolUsed = 0;
+
+/** @param {number} length */
+function allocate(length) {
+  if (length === 0 || length > POOL_BYTES / 2) return Buffer.allocUnsafeSlow(length);
+  if (poolUsed + length > pool.byteLength) {
+    pool = Buffer.allocUnsafeSlow(POOL_BYTES).buffer;
+    poolUsed = 0;
+    markAsUntransferable(pool); // other events share it
+  }
+  const bytes = Buffer.from(pool, poolUsed, length);
+  poolUsed += (length + 7) & ~7; // aligned for any typed array
+  return bytes;
+}
 
 /** The usual fields, without escapes, up to the attributes. */
 const usual = new RegExp(
@@ -86,7 +105,7 @@ function unpack(handles, count, make) {
       ? text.slice(0, fieldsAt - at - HEADER)
       : packed.toString('utf8', at + HEADER, fieldsAt);
     const fields = parseFields(text, type.length);
-    const bytes = flags & HAS_DATA ? Buffer.allocUnsafe(length) : undefined;
+    const bytes = flags & HAS_DATA ? allocate(length) : undefined;
     bytes?.set(new Uint8Array(buffer, dataAt, length));
     events.push(make(type, fields, bytes, (flags & IS_JSON) !== 0, i));
     at = dataAt + length;

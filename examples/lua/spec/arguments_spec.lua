@@ -135,6 +135,13 @@ describe("an integer in the data", function()
         end
     end)
 
+    it("keeps its digits with the conversion of the README", function()
+        local ids = { "123456789012345678", "1152921504606847000", "1152921504606846976", "10000000000000000000" }
+        for i, id in ipairs(decoded("[" .. table.concat(ids, ",") .. "]")) do
+            assert.are.equal(ids[i], type(id) == "number" and ("%.0f"):format(id) or id)
+        end
+    end)
+
     it("is unchanged otherwise", function()
         local encoded = '[9007199254740991,1152921504606846976,9007199254740993.5,":9007199254740993,"]'
         assert.are.same({ 2 ^ 53 - 1, 2 ^ 60, 2 ^ 53 + 2, ":9007199254740993," }, decoded(encoded))
