@@ -230,6 +230,10 @@ int evbus_close_async(evbus *bus, int timeout_ms, evbus_done_fn fn, void *user);
 /* Call this before unsubscribing, closing or exit() if the program is ending because of an error.
  * A durable subscription or leader whose running event stays unfinished then counts a crash. */
 int evbus_note_crash(evbus *bus);
+/* If the program has no handler for SIGTERM, installs one until the bus is freed. It sends the
+ * outboxes within close.timeout, and then ends the process by that signal. Pass 0, or see the
+ * manual page. */
+int evbus_send_at_sigterm(evbus *bus, int replaces_handler);
 /* The last step of a shutdown; see evbus_close(). Without closing, it sends the outbox for up to
  * close.timeout, as the process does at exit. Events that remain are dropped and logged. Waits for
  * running handlers, and up to a second for Redis to take the results of those that finished after

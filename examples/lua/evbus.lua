@@ -23,6 +23,7 @@ int evbus_config_set(evbus_config *config, const char *key, const char *value);
 const char *evbus_config_get(const evbus_config *config, const char *key);
 int evbus_config_inherit_env(evbus_config *config, const char *const *vars);
 evbus *evbus_open(const evbus_config *config);
+int evbus_send_at_sigterm(evbus *bus, int replaces_handler);
 void evbus_free(evbus *bus);
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_wait_connected(evbus *bus, int timeout_ms);
@@ -877,6 +878,7 @@ function evbus.open(settings, extra)
     if raw == nil then
         return failed()
     end
+    lib.evbus_send_at_sigterm(raw, 0) -- the bus also works without that
     local subscriptions = setmetatable({}, { __mode = "k" })
     return setmetatable(own_bus({ raw = raw, publish_wait_ms = publish_wait_ms, subscriptions = subscriptions }), Bus)
 end

@@ -100,6 +100,17 @@ async function closeBus(bus, answers, subscriptions, timeout) {
 const atExit = new Map();
 
 /**
+ * The library replaces the default handler of Node.js, but not that of a listener.
+ * @param {bigint} handle
+ */
+const sendAtSigterm = (handle) => C.evbus_send_at_sigterm(handle, 1);
+
+// Packages such as signal-exit remove their listener, and raise the signal again.
+process.on('removeListener', (/** @type {string | symbol} */ name) => {
+  if (name === 'SIGTERM') atExit.forEach(({ handle }) => sendAtSigterm(handle));
+});
+
+/**
  * The library decides what the started events count as.
  * @param {InstanceType<typeof import('./subscription.js').Subscription>[]} subscriptions of all buses
  */
@@ -139,4 +150,4 @@ function checkPublished(bus, result) {
   check(result);
 }
 
-module.exports = { atExit, checkPublished, closeBus };
+module.exports = { atExit, checkPublished, closeBus, sendAtSigterm };

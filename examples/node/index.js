@@ -15,7 +15,7 @@ const {
   toWords,
   wrongType,
 } = require('./arguments.js');
-const { atExit, checkPublished, closeBus } = require('./closing.js');
+const { atExit, checkPublished, closeBus, sendAtSigterm } = require('./closing.js');
 const { correlated, currentCorrelation, withCorrelation } = require('./correlation.js');
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
 const { deliveryOf, Event, letterHandle, readEvents } = require('./event.js');
@@ -153,6 +153,7 @@ class Bus {
       isClosing: false,
     };
     atExit.set(this, { handle, answers: this.#answers, subscriptions: this.#subscriptions, log, closeMs });
+    sendAtSigterm(handle);
     if (opened.server !== undefined) realBuses.set(this, opened.server);
     if (logger !== undefined || !logsToStderr) this.#answers.logTo(log, logger === null);
   }

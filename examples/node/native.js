@@ -27,6 +27,7 @@ char *evbus_config_dump(const evbus_config *config);
 evbus *evbus_open(const evbus_config *config);
 int evbus_close(evbus *bus, int timeout_ms);
 int evbus_note_crash(evbus *bus);
+int evbus_send_at_sigterm(evbus *bus, int replaces_handler);
 int evbus_flush(evbus *bus, int timeout_ms);
 void evbus_free(evbus *bus);
 int evbus_wait_connected(evbus *bus, int timeout_ms);

@@ -119,7 +119,7 @@ static bool any_bus(void (*find)(struct evb_ahead *ahead, void *user), struct pa
     return pass->found;
 }
 
-static void send_all(bool is_tls_only)
+static void send_all(bool is_tls_only, void (*on_wait)(void))
 {
     struct pass pass = {.is_tls_only = is_tls_only, .waited_ms = waited_ms};
     if (!any_bus(find_unsent, &pass))
@@ -130,6 +130,8 @@ static void send_all(bool is_tls_only)
     while (any_bus(find_sending, &pass)) {
         if (pass.nested)
             evb_nested_turn(pass.nested);
+        if (on_wait)
+            on_wait();
         poll(NULL, 0, 1);
         pass.waited_ms = evb_clock_mono_ms() - since_ms;
     }
@@ -157,14 +159,14 @@ static void report_unsent(struct evb_ahead *ahead, void *pass)
 
 static void send_before_tls_cleanup(void)
 {
-    send_all(true);
+    send_all(true, NULL);
 }
 
 /* The priority puts it after the destructors of a program that contains the library, and before
  * the one that stops using OpenSSL. */
 __attribute__((destructor(102))) static void exit_unload(void)
 {
-    send_all(false);
+    send_all(false, NULL);
     evb_ahead_try_each(report_unsent, &(struct pass){0});
 }
 
@@ -172,6 +174,21 @@ void evb_exit_watch(struct evbus *bus)
 {
     evb_tls_before_cleanup(send_before_tls_cleanup);
     atomic_store(&bus->pid, getpid());
+}
+
+static void add_unsaved(struct evb_ahead *ahead, void *sum)
+{
+    struct evbus *bus = select_bus(ahead, &(struct pass){});
+    if (bus && has_server(bus) && !bus->owner)
+        *(long long *)sum += evb_last_send_count_unsaved(bus);
+}
+
+long long evb_exit_send(void (*on_wait)(void))
+{
+    long long lost = 0;
+    send_all(false, on_wait);
+    evb_ahead_try_each(add_unsaved, &lost);
+    return lost;
 }
 
 void evb_exit_count_wait(int64_t ms)

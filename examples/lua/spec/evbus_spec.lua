@@ -338,6 +338,13 @@ describe("with Redis", function()
         run("rm -r " .. folder)
     end)
 
+    it("sends its outbox at SIGTERM", function()
+        assert.matches("143$", run(("exec 2>&1; luajit spec/terminated.lua %s; echo $?"):format(socket)))
+        local own = open("reader")
+        assert.are.equal(1, #assert(own:history({ type = "terminated.batch" })))
+        own:close()
+    end)
+
     it("exceeds the outbox's limit instead of waiting in a coroutine with evbus.poll", function()
         local own, bytes = open("bulk"), ("x"):rep(700000)
         local pid = run(("redis-cli -s %s info server"):format(socket)):match("process_id:(%d+)")

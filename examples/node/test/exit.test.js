@@ -72,6 +72,39 @@ test('the exit sends the batches of a bus while another waits for Redis', async 
   await bus.close(60000);
 });
 
+const raising = "process.kill(process.pid, 'SIGTERM')";
+const listener = `process.once('SIGTERM', () => ${raising});`;
+
+for (const [name, prelude, isInWorker] of [
+  ['without a listener', '', false],
+  ['of a worker thread', '', true],
+  ['when a listener raises it again', listener, false],
+]) {
+  test(`SIGTERM sends the outbox ${name}`, async () => {
+    const redis = new Redis();
+    await redis.start();
+    const program = `${opening} ${prelude}
+      const bus = new Bus({ ...${JSON.stringify(redis.settings)}, 'close.timeout': '1m', 'batch.interval': '1h' });
+      bus.publish('row', 1, { batch: true });
+      setInterval(() => {}, 1000);
+      ${raising};`;
+    const worker = `new (require('node:worker_threads').Worker)(${JSON.stringify(program)}, { eval: true });`;
+    await assert.rejects(run(isInWorker ? worker : program), { signal: 'SIGTERM', killed: false });
+    const bus = new Bus(redis.settings);
+    assert.equal((await bus.history({ type: 'row.batch' })).length, 1);
+    await bus.close(60000);
+  });
+}
+
+test('a listener for SIGTERM keeps the signal', async () => {
+  const { stdout } = await run(`${opening}
+    process.on('SIGTERM', () => (console.log('stopping'), process.exit()));
+    new Bus({ 'redis.path': '/nonexistent' });
+    setInterval(() => {}, 1000);
+    ${raising};`);
+  assert.equal(stdout, 'stopping\n');
+});
+
 const losing = `${opening}
   const bus = new Bus({ 'redis.path': '/nonexistent', 'outbox.age': '1ms' });
   bus.publish('row');`;

@@ -170,6 +170,8 @@ def open_buses() -> List[BusHandle]:
 def close_at_exit(bus: BusHandle) -> None:
     _open.add(bus)
     call_before_os_exit(_send_outboxes)
+    with suppress(Error):  # the bus also works without it
+        api.evbus_send_at_sigterm(bus, 0)
     util = sys.modules.get("multiprocessing.util")
     if util and os.getpid() not in _finalized:
         # Children of multiprocessing skip atexit, and forget the finalizers that they have when they start.

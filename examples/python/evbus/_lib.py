@@ -331,6 +331,7 @@ PRIVATE_FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
     "evbus_mode": (c_int, c_void_p),
     "evbus_mode_name": (c_char_p, c_int),
     "evbus_note_crash": (c_int, c_void_p),
+    "evbus_send_at_sigterm": (c_int, c_void_p, c_int),
     "evbus_node": (c_char_p, c_void_p),
     "evbus_publish_report": (c_int, c_void_p, c_void_p, c_int, REPORT_FN, c_void_p),
     "evbus_sub_stat": (c_int64, c_void_p, String),

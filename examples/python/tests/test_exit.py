@@ -71,6 +71,22 @@ for job in jobs:
             self.assertEqual(len(bus.history(type="rq.result").result(30)), 1)
             self.assertEqual([group["in_hand"] for group in bus.groups("rq.job").result(30)], [1])
 
+    def test_sigterm_sends_the_outbox(self) -> None:
+        program = """
+bus = evbus.Bus(sys.argv[1], close_timeout="1m", batch_interval="1h")
+bus.publish("term", 1, flags=evbus.Flag.BATCH)
+print(signal.getsignal(signal.SIGTERM) == signal.SIG_DFL, flush=True)
+os.kill(os.getpid(), signal.SIGTERM)
+time.sleep(60)
+"""
+        self.check(program, "True\n", status=-signal.SIGTERM)
+        with evbus.Bus(self.redis.url) as bus:
+            self.assertEqual(len(bus.history(type="term.batch").result(30)), 1)
+
+    def test_sigterm_reports_what_it_cannot_send(self) -> None:
+        program = "bus.publish('n')\nos.kill(os.getpid(), signal.SIGTERM)\ntime.sleep(60)"
+        self.check(program, status=-signal.SIGTERM, url="unix:///nonexistent", errors="1 event was unconfirmed")
+
     def test_os_exit_can_be_pickled(self) -> None:
         self.check("import pickle\nprint(pickle.loads(pickle.dumps(os._exit)) is os._exit)", "True\n")
 

@@ -191,6 +191,7 @@ extern "C" {
         user: *mut c_void,
     ) -> c_int;
     pub fn evbus_note_crash(bus: *mut evbus) -> c_int;
+    pub fn evbus_send_at_sigterm(bus: *mut evbus, replaces_handler: c_int) -> c_int;
     pub fn evbus_free(bus: *mut evbus);
     pub fn evbus_flush(bus: *mut evbus, timeout_ms: c_int) -> c_int;
     pub fn evbus_flush_async(bus: *mut evbus, fn_: evbus_done_fn, user: *mut c_void) -> c_int;
