@@ -2,6 +2,7 @@
 'use strict';
 const { performance } = require('node:perf_hooks');
 const { setTimeout } = require('node:timers/promises');
+const { Buffer } = require('node:buffer');
 const koffi = require('koffi');
 const { library } = require('./library.js');
 const { reword } = require('./messages.js');
@@ -132,6 +133,23 @@ const C = Object.fromEntries(
 );
 
 /**
+ * A `const char *const *` that ends with NULL. Never pass koffi an array: once its thread is being terminated, it
+ * cannot read the elements, and calls the function with what the memory held before.
+ * @param {string[]} texts
+ */
+function toTextList(texts) {
+  let at = 8 * (texts.length + 1);
+  const list = Buffer.alloc(texts.reduce((size, text) => size + Buffer.byteLength(text) + 1, at));
+  const pointers = new BigUint64Array(list.buffer, 0, texts.length);
+  const address = koffi.address(list);
+  texts.forEach((text, i) => {
+    pointers[i] = address + BigInt(at);
+    at += list.write(text, at) + 1;
+  });
+  return list;
+}
+
+/**
  * A string that the caller of the library must release.
  * @param {bigint | null} address
  */
@@ -219,5 +237,6 @@ module.exports = {
   lastError,
   takeText,
   timedOut,
+  toTextList,
   waitFor,
 };

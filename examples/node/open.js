@@ -3,7 +3,7 @@
 const { readFileSync, statSync } = require('node:fs');
 const { isMainThread } = require('node:worker_threads');
 const { givenEntries, isYes, text, toValue, wrongType } = require('./arguments.js');
-const { C, check, takeText } = require('./native.js');
+const { C, check, takeText, toTextList } = require('./native.js');
 const { buses } = require('./owned.js');
 const { checkOpening, realServer } = require('./servers.js');
 const { parseDuration } = require('./times.js');
@@ -39,10 +39,9 @@ function takesAnyText(key) {
  */
 function environment() {
   const given = Object.entries(process.env).filter(([, value]) => value !== undefined);
-  return [
-    ...given.map(([name, value]) => (String(value).includes('\ufffd') ? name : `${name}=${value}`)),
-    null,
-  ];
+  return toTextList(
+    given.map(([name, value]) => (String(value).includes('\ufffd') ? name : `${name}=${value}`)),
+  );
 }
 
 /**

@@ -198,6 +198,18 @@ test('worker.terminate() during new Bus() leaves no thread behind', async () => 
   await until(() => countThreads() <= threads);
 });
 
+test('the environment reaches the library in a form that worker.terminate() cannot cut short', async () => {
+  const { stdout } = await run(`
+    const { C } = (await import(${module}.replace('index.js', 'native.js'))).default;
+    for (const name of ['evbus_config_load_vars', 'evbus_config_inherit_env']) {
+      const call = C[name];
+      C[name] = (...all) => (console.log(all.some(Array.isArray)), call(...all));
+    }
+    process.env.EVBUS_BUS_NAME = 'Grüße';
+    for (const other of [new Bus(), new Bus({})]) console.log(other.dumpSettings().includes('Grüße'));`);
+  assert.equal(stdout, 'false\nfalse\ntrue\ntrue\n');
+});
+
 test('require() and import return the same classes', async () => {
   const program = `
     const required = require(${JSON.stringify(`${import.meta.dirname}/..`)});
