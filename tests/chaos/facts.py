@@ -4,6 +4,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import lru_cache
 from math import inf
 
 from logs import ACKED, SHARED_KINDS, UNKNOWN, Call, Event, Failover, Gap, Process, Run, Span, Subscription
@@ -31,6 +32,11 @@ def survived(run: Run, process: Process) -> bool:
 
 def has_file(process: Process) -> bool:
     return "outbox.file" in process.settings
+
+
+def is_mixed(run: Run, *processes: Process) -> bool:
+    """Whether one is a released process among current ones. With WITH=RELEASE, the newest rules apply to all."""
+    return any(each.released for each in processes) and not all(each.released for each in run.processes.values())
 
 
 def has_history(process: Process) -> bool:
@@ -87,6 +93,11 @@ def rollback_spans(run: Run, afterwards: float = 0) -> list[Span]:
     return [(failover.cut, failover.end + afterwards) for failover in run.failovers]
 
 
+def undone_spans(run: Run) -> list[Span]:
+    """When Redis accepted writes that it later lost."""
+    return [(-inf if failover.emptied else failover.cut, failover.end) for failover in run.failovers]
+
+
 def was_trimmed(run: Run, event: Event) -> bool:
     return event.id not in run.stored and retention_passed(run, event, inf)
 
@@ -101,11 +112,16 @@ def retention_passed(run: Run, event: Event, by: float) -> bool:
     return min(event.positions) < oldest if event.positions else shown_at_publishing(run, event) < run.time_of(oldest)
 
 
+@lru_cache(maxsize=1)
+def last_kept(run: Run) -> dict[tuple[Process, str], float]:
+    """When each publisher last published an event of each type that Redis took and no rollback removed."""
+    return {(event.publisher, event.type): event.at for event in run.events.values()
+            if (event.outcome == ACKED or event.id in run.stored) and not rollbacks(run, event)}
+
+
 def could_resend(run: Run, event: Event, failover: Failover) -> bool:
     """Whether the publisher lived to reach the new master, and the next failover kept what it sent there."""
-    return survived(run, event.publisher) or any(
-        later.publisher is event.publisher and later.type == event.type and later.outcome == ACKED
-        and later.at > failover.end and not rollbacks(run, later) for later in run.events.values())
+    return survived(run, event.publisher) or last_kept(run).get((event.publisher, event.type), -inf) > failover.end
 
 
 def resumed_seconds(run: Run, event: Event, failover: Failover) -> float:
@@ -121,13 +137,17 @@ def resumed_seconds(run: Run, event: Event, failover: Failover) -> float:
                for at, _ in other.reports if at < until) - min(times)
 
 
+def window_of(process: Process) -> int:
+    """In seconds. A small outbox has no free space for it."""
+    settings = process.settings
+    return 0 if "outbox.events" in settings else int(settings.get("failover.window", "60s").rstrip("s"))
+
+
 def is_unprotected(run: Run, event: Event, failover: Failover, stored: float) -> bool:
     """Whether none of the documented protections applied to an event that the old master stored at that time."""
-    settings = event.publisher.settings
-    if "publish.replicas" in settings:
+    if "publish.replicas" in event.publisher.settings:
         return False
-    # A small outbox has no free space for the window.
-    window = 0 if "outbox.events" in settings else int(settings.get("failover.window", "60s").rstrip("s"))
+    window = window_of(event.publisher)
     left = window - WINDOW_MARGIN - (min(failover.silent, failover.end) - stored)
     return left < 0 or not window or not (has_file(event.publisher) or could_resend(run, event, failover)) \
         or left < failover.end - failover.silent and left < resumed_seconds(run, event, failover)

@@ -74,7 +74,7 @@ class Injector:
             return
         else:
             self.server_fault(fault)
-        self.sleep(0.5)
+        self.sleep(0.5 + sum(extra.seconds for extra in fault.extras if extra.kind == "calm"))
 
     @contextmanager
     def process_fault(self, fault: Fault) -> Iterator[None]:
@@ -269,7 +269,8 @@ class Injector:
             actions = {"failover": self.failover, "maxmemory": self.maxmemory, "disconnect": self.disconnect,
                        "stop-server": self.stop_server, "kill-server": self.restart_server, "lag": self.lag,
                        "restart-server": self.restart_server, "move-slot": self.move_slot,
-                       "switchover": self.switchover, "server-clock": self.step_servers, "maxclients": self.maxclients}
+                       "switchover": self.switchover, "server-clock": self.step_servers, "maxclients": self.maxclients,
+                       "lose-data": self.lose_data}
             with actions[fault.kind](fault, shard):
                 begin_extras()
             self.topology.await_agreement()
@@ -333,6 +334,26 @@ class Injector:
         self.sleep(fault.seconds)
         yield
         shard.master.start()
+
+    @contextmanager
+    def lose_data(self, fault: Fault, shard: Shard) -> Iterator[None]:
+        """The journal describes it as a failover to a replica that has the snapshot, or nothing."""
+        server, kept = shard.master, "0-0"
+        self.journal.write("cut", fault.how)
+        if fault.how == "snapshot":
+            with server.pausing_writes():
+                kept = self.history.newest(server, "0")
+                server.call("SAVE")
+        self.sleep(fault.lag)
+        self.history.record_trimming()
+        self.journal.write("kept", "0", kept)
+        self.history.record_entries("unreplicated", server, "0", kept)
+        server.end()
+        self.journal.write("silent")
+        self.sleep(fault.seconds)
+        yield
+        server.start_without_log(keeps_snapshot=fault.how == "snapshot")
+        self.journal.write("replaced", "kill")
 
     @contextmanager
     def lag(self, fault: Fault, shard: Shard) -> Iterator[None]:

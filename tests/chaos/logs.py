@@ -30,6 +30,7 @@ CONFLICT_WARNINGS = {"key": "members use both key=|the backlog was queued with k
 OVERFLOW_WARNING = r"(\S+): \d+ events? will be redelivered, .* overflowed the outbox"
 NAME_WARNING = r"(\S+): durable: the name is in use by \S+, whose lease lasts another (\d+) ms"
 ABSENCE_WARNING = "it reads only the history until it has caught up"
+CONNECTED_NOTICE = " -> hybrid ("
 LOSS_WARNING = "Redis has lost up to|Redis has no record of this bus"
 
 
@@ -78,6 +79,7 @@ class Process:
     metrics: dict[tuple[str, ...], float] = field(default_factory=dict)  # by name and label values, except the bus
     system_events: int = 0
     mode_changes: list[float] = field(default_factory=list)  # including those that are too brief for a tick
+    connections: list[float] = field(default_factory=list)  # when it connected or reconnected
     conflicts: set[tuple[str, str]] = field(default_factory=set)  # the groups and options that it has warned about
     overflows: set[str] = field(default_factory=set)  # the patterns whose follow-ups overflowed its outbox
     loss_reports: list[float] = field(default_factory=list)  # when it warned that Redis had forgotten its events
@@ -231,9 +233,12 @@ class Offer:
     receivers: int = -1
 
 
-@dataclass
+@dataclass(eq=False)
 class Failover:
+    """Also a restart that loses data. Its snapshot, or its empty database, takes the place of the replica."""
+
     cut: float  # from then on, the replica received nothing
+    emptied: bool = False  # it lost the writes from before the cut too
     inspected: float = inf  # the journal may lack the positions that the old master assigned from then on
     silent: float = inf  # the old master was killed or stopped
     promoted: float = inf
@@ -260,7 +265,7 @@ class Key:
     expires: bool
 
 
-@dataclass
+@dataclass(eq=False)
 class Run:
     clock: float = 0  # Unix time minus monotonic time
     defaults: bool = False  # no process has a setting that the topology does not need
@@ -379,8 +384,10 @@ class JournalReader(Reader):
     def on_stepped(self, seconds: str) -> None:
         self.run.steps[-1].done, self.run.steps[-1].seconds = self.at, int(seconds)
 
-    def on_cut(self) -> None:
-        self.run.failovers.append(Failover(self.at))
+    def on_cut(self, how: str = "") -> None:
+        self.run.failovers.append(Failover(self.at, emptied=how == "empty"))
+        if how == "empty":
+            self.run.archive = {}
 
     def on_kept(self, partition: str, position: str) -> None:
         failover = self.run.failovers[-1]
@@ -517,6 +524,8 @@ class ProcessReader(Reader):
             self.process.foreign_leases.append((match[1], (self.at, self.at + int(match[2]) / 1000)))
         if re.search(LOSS_WARNING, " ".join(words)):
             self.process.loss_reports.append(self.at)
+        if CONNECTED_NOTICE in " ".join(words):
+            self.process.connections.append(self.at)
         if ABSENCE_WARNING in " ".join(words):
             self.process.first_absence = min(self.process.first_absence, self.at)
 

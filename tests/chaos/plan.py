@@ -24,6 +24,7 @@ ALL_STARTS = 99
 FAULT_SECONDS = 8
 LONG_OUTAGE_SECONDS, LONG_LAG_SECONDS, FAILING_SECONDS = 65, 5, 3.5
 HINDERED_SECONDS, RELIEVED_SECONDS = 4, 4
+RESENDING_SECONDS, SLOW_RESENDING_SECONDS = 6, 18  # for buses to reconnect and resend, without and with a slow link
 # The type, number and size of events that exceed the backlog of the subscription "bulk", and the default outbox.bytes.
 BACKLOG_FLOOD, OUTBOX_FLOOD = f"{BULK} 1000 16", f"{BULK} 50 900000"
 # Each of these exceeds the backlog of the subscription "listener". The pages of the last one exceed the reserve too.
@@ -199,9 +200,24 @@ class Planner:
             faults.insert(self.random.randint(1, len(faults)), Fault(outage, PAID, LONG_OUTAGE_SECONDS))
         self.add_consumer_faults(faults)
         self.add_listener(faults, outage)
+        if self.topology == "single":
+            for how in "snapshot", "empty":
+                if self.draws(f"{how}-restart", 0.8):
+                    self.add_lossy_restart(faults, how)
         # One partition could not hold these events. They come last, because they displace the failover window.
         if self.topology != "cluster" and self.draws("full-outbox", 0.5):
             faults.append(Fault(outage, BULK, 1, extras=[Fault("flood", "b1", how=OUTBOX_FLOOD)]))
+
+    def add_lossy_restart(self, faults: list[Fault], how: str) -> None:
+        """A durable subscription that ends before it has replaced a lost checkpoint may miss events, so that waits."""
+        fault = Fault("lose-data", PAID, self.seconds(0.3, 1.2), how, self.seconds(2, 10) if how == "snapshot" else 0)
+        for names in PUBLISHERS, CONSUMERS, ("w1",):
+            if names[0] in self.roles and self.chance(0.3):
+                fault.extras.append(self.process_fault(*names))
+        if how == "empty" or self.chance(0.6):
+            is_slow = any(role.link for role in self.roles.values())
+            fault.extras.append(Fault("calm", seconds=SLOW_RESENDING_SECONDS if is_slow else RESENDING_SECONDS))
+        faults.insert(self.random.randint(1, len(faults)), fault)
 
     def add_consumer_faults(self, faults: list[Fault]) -> None:
         self.draws("failing", 1)

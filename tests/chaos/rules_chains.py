@@ -4,7 +4,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from math import inf
 
-from facts import Finding, has_file, is_loss_excused, is_unprotected, may_be_lost, members, survived, teams
+from facts import Finding, has_file, is_loss_excused, is_unprotected, members, rollbacks, survived, teams
 from logs import ACKED, SHARED_KINDS, Event, Failover, Run, Subscription
 from rules_shared import dead_letters
 
@@ -21,16 +21,20 @@ def may_be_stored_unseen(run: Run, event: Event, failover: Failover) -> bool:
                    and any(call.begin < failover.inspected for call in later.calls) for later in run.events.values())
 
 
-def may_be_undone(run: Run, event: Event) -> bool:
-    """Whether a failover may have removed it for good after Redis had acknowledged it."""
-    return event.id not in run.stored and (may_be_lost(run, event) or any(
-        may_be_stored_unseen(run, event, failover)
-        and is_unprotected(run, event, failover, max(event.at, failover.inspected)) for failover in run.failovers))
+def may_be_undone(run: Run, event: Event, reruns: list[Failover]) -> bool:
+    """Whether a failover, other than these, may have removed it for good after Redis had acknowledged it."""
+    if event.id in run.stored:
+        return False
+    if any(is_unprotected(run, event, failover, at) for failover, at in rollbacks(run, event)
+           if failover not in reruns):
+        return True
+    return any(is_unprotected(run, event, failover, max(event.at, failover.inspected))
+               and may_be_stored_unseen(run, event, failover) for failover in run.failovers if failover not in reruns)
 
 
-def is_excused(run: Run, team: list[Subscription], event: Event) -> bool:
+def is_excused(run: Run, team: list[Subscription], event: Event, reruns: list[Failover]) -> bool:
     """Whether the manual allows that this stage never finished the event."""
-    if may_be_undone(run, event) or dead_letters(run, team, event):
+    if may_be_undone(run, event, reruns) or dead_letters(run, team, event):
         return True
     if event.id not in run.stored:
         return any(run.trims.values()) and bool(event.positions) and is_loss_excused(run, team, event)
@@ -38,17 +42,23 @@ def is_excused(run: Run, team: list[Subscription], event: Event) -> bool:
     return team[0].kind == "claim" and not any(survived(run, sub.process) and sub.confirmed < event.at for sub in team)
 
 
-def lost_event(run: Run, stages: Stages, event: Event) -> Event | None:
-    """Where the chain ends early. One call whose follow-ups all reach the last stage is enough."""
+def lost_event(run: Run, stages: Stages, event: Event, reruns: list[Failover]) -> Event | None:
+    """Where the chain ends early. One call whose follow-ups all reach the last stage is enough.
+
+    `reruns` are the failovers after which an earlier job of the chain was resent. That job must run again unless its
+    follow-ups are resent too, so these failovers excuse no loss.
+    """
     team = stages[event.type]
+    if team[0].kind == "group" and event.id in run.stored:
+        reruns = [failover for failover, _ in rollbacks(run, event)]
     lost = event
     for call in sorted(event.calls, key=lambda call: call.begin):
         if call.succeeded and call.begin < run.settled:
-            losses = (lost_event(run, stages, follow_up) for follow_up in call.follow_ups)
+            losses = (lost_event(run, stages, follow_up, reruns) for follow_up in call.follow_ups)
             if not (first := next(filter(None, losses), None)):
                 return None
             lost = first
-    return None if is_excused(run, team, event) else lost
+    return None if is_excused(run, team, event, reruns) else lost
 
 
 def chain_delivery(run: Run) -> Iterator[Finding]:
@@ -57,7 +67,7 @@ def chain_delivery(run: Run) -> Iterator[Finding]:
     since = max((min(sub.confirmed for sub in team) for team in stages.values()), default=inf)
     for event in run.events.values():
         if event.kind == "event" and event.type in stages and since < event.at < run.snapshot and \
-                (event.outcome == ACKED or event.id in run.stored) and (lost := lost_event(run, stages, event)):
+                (event.outcome == ACKED or event.id in run.stored) and (lost := lost_event(run, stages, event, [])):
             team = stages[lost.type]
             place = "is in the history" if lost.id in run.stored else "is not in the history"
             yield Finding(f"the chain of {event.id} ends at {lost.id}, which {team[0].name} never handled and which "

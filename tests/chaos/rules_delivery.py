@@ -5,10 +5,10 @@ from collections import Counter
 from collections.abc import Iterator
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, covers, has_file, has_history, is_local, is_loss_excused,
-                   is_owed, is_promised, jumps, may_be_lost, may_drop, met_setback, ordered_groups, overlaps,
-                   published_events, retention_passed, rollback_spans, rollbacks, setbacks, stream_of, survived, teams,
-                   was_trimmed)
+from facts import (CLOCK_TOLERANCE, WINDOW_MARGIN, Finding, calls_of, covers, has_file, has_history, is_local,
+                   is_loss_excused, is_owed, is_promised, jumps, may_be_lost, may_drop, met_setback, ordered_groups,
+                   overlaps, published_events, retention_passed, rollbacks, setbacks, stream_of, survived, teams,
+                   undone_spans, was_trimmed, window_of)
 from logs import ACKED, EFULL, EPARTIAL, EVICTED, UNKNOWN, Call, Event, Gap, Position, Process, Run, Subscription
 from plan import FORBIDDEN_PATTERN
 
@@ -88,6 +88,16 @@ def stored_at_latest(run: Run, event: Event, position: Position) -> float:
     return min((at for at, _ in event.reports), default=inf)
 
 
+def standstill(run: Run, sub: Subscription, partition: str) -> float:
+    """The time at which positions stood still, if its bus first connected while the servers' clock was behind."""
+    steps = [first for first, last in setbacks(run) if first < sub.process.connected and sub.created < last]
+    if not steps or sub.created > sub.process.connected:
+        return inf
+    times = (run.time_of(position) for event in run.events.values() if run.partitions[event.type] == partition
+             for position in event.positions)
+    return max((at for at in times if at <= min(steps) + CLOCK_TOLERANCE), default=inf)
+
+
 def nothing_from_before(run: Run) -> Iterator[Finding]:
     """A subscription that asked for no past events receives none that Redis stored before it was created."""
     for sub in unshared(run):
@@ -97,9 +107,13 @@ def nothing_from_before(run: Run) -> Iterator[Finding]:
         # That time is too early by the delay of the first barrier's reply, which follows the confirmation.
         if sub.confirmed < sub.process.connected < inf:
             start -= sub.process.connected - sub.confirmed
+        # Positions that stand still cannot be dated, so it counts back from their time.
+        waited = sub.process.connected - sub.created if sub.process.connected < inf else 0
+        starts = {partition: min(start, standstill(run, sub, partition) - max(waited, 0))
+                  for partition in set(run.partitions.values())}
         for call in sub.calls:
-            if sub.options.get("from") != "all" and call.position and \
-                    stored_at_latest(run, call.event, call.position) < start - IN_TRANSIT_SECONDS:
+            if sub.options.get("from") != "all" and call.position and stored_at_latest(
+                    run, call.event, call.position) < starts[run.partitions[call.event.type]] - IN_TRANSIT_SECONDS:
                 yield Finding(f"{sub} received {call.event.id}", [sub.process], call.event)
 
 
@@ -150,6 +164,12 @@ def acknowledged_is_kept(run: Run) -> Iterator[Finding]:
             yield Finding(f"the history lacks {event.id}", senders, event)
 
 
+def has_left_window(run: Run, event: Event) -> bool:
+    """Only an empty restart reaches back further than the default window."""
+    return any(failover.emptied and failover.end - event.at > window_of(event.publisher) - WINDOW_MARGIN
+               for failover in run.failovers)
+
+
 def accepted_is_kept(run: Run) -> Iterator[Finding]:
     """With the default settings, Redis ends up with each event that a publisher accepted, unless that was killed."""
     if not run.defaults:
@@ -159,8 +179,9 @@ def accepted_is_kept(run: Run) -> Iterator[Finding]:
         if event.kind == "request" or event.cancelling or event.at + event.delay > run.snapshot:
             continue
         # The failover window ends with the process.
-        closed = publisher.closed < run.snapshot and not overlaps(rollback_spans(run), event.at, publisher.closed)
-        if event.accepted_for_redis and (survived(run, publisher) or closed) and event.id not in run.stored:
+        closed = publisher.closed < run.snapshot and not overlaps(undone_spans(run), event.at, publisher.closed)
+        if event.accepted_for_redis and (survived(run, publisher) or closed) and event.id not in run.stored \
+                and not has_left_window(run, event):
             yield Finding(f"the history lacks {event.id}", [publisher], event)
 
 
@@ -241,6 +262,7 @@ def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
         for gap in process.gaps:
             # "outage" also covers the time before the first connection.
             possible = {"trimmed": any(run.trims.values()), "rolled-back": first_outage < gap.at, "outage": True,
+                        "flushed": any(failover.emptied and failover.cut < gap.at for failover in run.failovers),
                         "dropped": has_small_outbox or may_repeat_refusal(run, gap),
                         "limit": may_abandon_recovery(process, gap),
                         "unkept": gap.pattern is not None and process.first_absence <= gap.at}
@@ -262,7 +284,7 @@ def scheduled_miscounted(run: Run, event: Event) -> str:
     if copies > 1:
         return "was published twice"
     last = max([event.at + event.delay, *(at for at, _ in event.reports), *map(run.time_of, event.positions)])
-    if overlaps(rollback_spans(run), event.at, last) and "publish.replicas" not in event.publisher.settings:
+    if overlaps(undone_spans(run), event.at, last) and "publish.replicas" not in event.publisher.settings:
         return ""
     if copies and event.cancelled:
         return "was published although it was cancelled"
@@ -281,7 +303,7 @@ def scheduled_mistimed(run: Run, events: list[Event]) -> Iterator[tuple[Event, s
         if event.at + event.delay > other.at + other.delay:
             ahead[event.type] = event
         if (other.at + other.delay > max(due, acked + event.delay) + CLOCK_TOLERANCE
-                and not overlaps(rollback_spans(run), event.at, acked)):
+                and not overlaps(undone_spans(run), event.at, acked)):
             yield event, f"came after {other.id}, which was due later"
         since = max(due, acked)
         if published > since + LATE_SECONDS and not overlaps(run.outages, since - LATE_SECONDS, published) and any(

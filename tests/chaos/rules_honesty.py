@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from itertools import combinations
 from math import inf
 
-from facts import (Finding, calls_of, has_warned, members, overlaps, rollback_spans, rollbacks, survived, teams,
-                   troubles_of)
+from facts import (Finding, calls_of, has_warned, members, overlaps, rollbacks, survived, teams, troubles_of,
+                   undone_spans)
 from logs import EPARTIAL, Call, Event, Process, Run, Span, Subscription
 from rules_jobs import Team, is_calm, operations_on, stored_by, was_recorded
 
@@ -103,7 +103,7 @@ def burial_bounds(run: Run, process: Process) -> Bounds:
     if not groups:
         return 0, 0
     least = sum(must_count_letter(run, call) for call in calls_of(groups))
-    if overlaps(rollback_spans(run), process.started, process.ended) or sum(run.dead.values()) != len(run.letters):
+    if overlaps(undone_spans(run), process.started, process.ended) or sum(run.dead.values()) != len(run.letters):
         return least, inf  # The journal lacks some letters.
     names = {sub.name for sub in groups}
     finals = sum(may_be_final(call) and (sub.process is process or not was_recorded(run, call))
@@ -160,7 +160,7 @@ def counts_are_true(run: Run) -> Iterator[Finding]:
 
 
 def met_failover(run: Run, published: float, answered: float, by: float) -> bool:
-    return published < by and overlaps(rollback_spans(run), published, min(by, answered + REPLICATION_SECONDS))
+    return published < by and overlaps(undone_spans(run), published, min(by, answered + REPLICATION_SECONDS))
 
 
 def may_be_forgotten(run: Run, event: Event, by: float) -> bool:

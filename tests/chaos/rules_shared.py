@@ -5,8 +5,9 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, is_loss_excused, is_owed, jumps, may_be_lost, members,
-                   ordered_groups, overlaps, rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of)
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, is_loss_excused, is_mixed, is_owed, jumps, may_be_lost,
+                   members, ordered_groups, overlaps, rollback_spans, rollbacks, stalls_of, survived, teams,
+                   troubles_of, undone_spans)
 from logs import Call, Event, Run, Span, Subscription
 
 CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
@@ -120,12 +121,13 @@ def saveable_from(run: Run, call: Call) -> float:
 
 
 def held_until(team: list[Subscription], call: Call) -> float:
-    """With retries in place, when the holder had finished all events up to this one."""
+    """With retries in place, when the holder had finished all events up to this one. Resending reorders them."""
     if not call.sub.retries_in_place or not call.position:
         return 0
     finished: dict[Event, float] = {}
+    newest = max(call.event.positions)
     for other in calls_of(team):
-        if other.position and other.position <= call.position and (
+        if other.position and max(other.event.positions) <= newest and (
                 other.sub is call.sub or other.event not in finished
                 or finished[other.event] == inf and other.begin < call.begin):
             finished[other.event] = inf if other.holds else other.end
@@ -157,6 +159,22 @@ def is_reread(run: Run, team: list[Subscription], previous: Call, call: Call) ->
                for gap in gaps)
 
 
+def is_handed_over(run: Run, team: list[Subscription], previous: Call, call: Call) -> bool:
+    """Whether a clean end tells the successor that this resent event is finished, wherever the checkpoint is.
+
+    The holder saves one number for each publisher, which cannot pass an unfinished event.
+    """
+    holder, event = previous.process, previous.event
+    if not rollbacks(run, event) or overlaps(undone_spans(run), holder.closing, call.begin) or \
+            is_mixed(run, *members(team)):
+        return False
+    if any(other.process is not call.process for other in calls_of(team) if holder.closed < other.begin < call.begin):
+        return False
+    finished = {other.event for other in previous.sub.calls if not other.holds}
+    return all(other.event in finished for other in calls_of(team) if other.begin > previous.begin
+               and other.event.publisher is event.publisher and other.event.at < event.returned)
+
+
 def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call: Call) -> str:
     holder, replaced = previous.process, superseded(team, previous)
     if call.process is holder and replaced > call.begin:
@@ -168,14 +186,17 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
         return ""  # A former holder finishes what it had received.
     if is_reread(run, team, previous, call):
         return ""
-    saveable, troubles = max(saveable_from(run, previous), held_until(team, previous)), troubles_of(run, holder)
+    saveable, troubles = saveable_from(run, previous), troubles_of(run, holder)
+    if saveable < inf:
+        saveable = max(saveable, held_until(team, previous))
     lapses = []
     # Saving the checkpoint again needs the lease. A holder that has lost it still finishes what it had received.
     if overlaps(rollback_spans(run, PREFETCH_SECONDS), previous.begin, call.begin):
         lapses = without_lease(previous.sub)
         troubles += lapses
-    if saveable < holder.closed < inf and holder.closing < replaced and \
-            not overlaps(troubles, holder.closing - 1, holder.closed):
+    if holder.closed < inf and holder.closing < replaced and \
+            not overlaps(troubles, holder.closing - 1, holder.closed) and \
+            (saveable < holder.closed or is_handed_over(run, team, previous, call)):
         return f"after {holder.name} had closed cleanly"
     # After each lapse, the holder starts again to look for a position of the new master.
     ticks = Counter(sum(end < at for _, end in lapses) for at in holder.ticks

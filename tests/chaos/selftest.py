@@ -171,6 +171,8 @@ SET_BACK = ["d.1 2.5 subscribe new t.* 0 none -", "d.1 3.5 confirmed new", *step
             *call("d.1", 4, "new", 1), *call("d.1", 4.2, "new", 2)]
 MODE_CHANGE = "c.1 5 system evbus.mode {}"
 CONNECTS_LATE = [f"-d.1 {tenth / 10} tick" for tenth in range(35)]
+STANDSTILL = [*step(3.5, -60), "d.1 5 subscribe new t.* 0 none -", "d.1 5.2 confirmed new",
+              *(f"-d.1 {tenth / 10} tick" for tenth in range(52))]
 PAST_EVENT = ["d.1 2.5 subscribe new t.* 0 none -", *call("d.1", 4, "new", 1), *call("d.1", 4.2, "new", 2)]
 FULL = JOBS + operate(2, "limit") + publish(3, 4, "job") + attempt("w.1", 4.1, 1, "succeed", seconds=2)
 REFUSED_AT_CRASH = [*publish(4, 5, "job")[:2], "p.1 0 setting outbox.file f", *killed("p.1", 5.1),
@@ -517,7 +519,74 @@ ROOM_CASES: list[tuple[str, list[str], str]] = [
     ("the job is buried", REFUSED_JOB + letter(1, "no room"), "healthy-jobs-survive"),
 ]
 
+
+def connects(process: str, *times: float) -> list[str]:
+    return [f"{process} {at} log 3 {process}: degraded -> hybrid (connected)" for at in times]
+
+
+def restart(how: str, kept: str, at: float = 5) -> list[str]:
+    return [f"journal {at} outage", f"journal {at} cut {how}", f"journal {at + 0.1} kept 0 {kept}",
+            f"journal {at + 0.2} silent", f"journal {at + 0.5} replaced kill", f"journal {at + 0.6} repaired"]
+
+
+# w.1 has finished p.1:3. Redis then loses it, and p.1 resends it.
+RESENT = [line for line in JOB if " stored " not in line] + ["journal 17.1 stored p.1:3 6000-3"] + \
+    attempt("w.1", 4.1, 1, "succeed") + connects("w.2", 0.5, 6) + connects("w.1", 0.5)
+RERUN = RESENT + attempt("w.2", 9.1, 1, "succeed")
+REPEATED = RERUN + restart("snapshot", "3000-2") + connects("w.1", 7)
+WITH_FOLLOW_UP = ["journal 0 partition f 0", "w.1 4.1 publish w.1:1 follow-up f 0 0 0",
+                  "w.1 4.1 follows jobs p.1:3 w.1:1", "w.1 4.1 published w.1:1 2",
+                  "journal 5.1 unreplicated w.1:1 4100-4"]
+FOLLOWED = [line for line in REPEATED if line != "w.1 4.1 end jobs p.1:3 0"] + WITH_FOLLOW_UP + \
+    ["w.1 4.2 end jobs p.1:3 0"]
+OLDER_JOB = publish(4, 2.5) + attempt("w.1", 2.6, 1, "succeed", 4) + attempt("w.1", 8, 1, "succeed", 4)
+NEW_MEMBER = [line for line in RESENT if not line.startswith("w.2 0.5 log")] + restart("snapshot", "3000-2") + \
+    attempt("w.2", 9.1, 1, "succeed")
+LOST_FOR_GOOD = DEFAULTS + [gap(0, 80, "rolled-back", at=80), "journal 85 healed", "journal 86 snapshot",
+                            "journal 86 stored p.1:2 80000-1", "journal 87 settled"]
+# Only the resent p.1:3 can restore w.1:2, because w.1 is dead.
+SKIPPED_INPUT = [line.replace("partition k1 1", "partition k1 0").replace("stored p.1:3 2600-3", "stored p.1:3 5000-3")
+                 for line in UNDONE] + killed("w.1", 3.2)
+# c.1 closes before it has seen a new event, so its checkpoint is behind the resent p.1:2.
+HANDED_OVER = ROLLBACK + ["-stored p.1:2", "journal 17.1 stored p.1:2 5000-2", *call("d.1", 9, "durable", 2)]
+UNFINISHED = ["-durable p.1:1", *call("d.1", 8, "durable", 1), "-publish p.1:1", "p.1 2 publish p.1:1 event t.a 0 7 0"]
+RESENDING_CASES: list[tuple[str, list[str], str]] = [
+    ("a resent job is skipped", RESENT + restart("snapshot", "3000-2") + connects("w.1", 7), ""),
+    ("it runs again", REPEATED, "finished-stays-finished"),
+    ("it does after an empty restart", RERUN + restart("empty", "0-0") + connects("w.1", 7),
+     "finished-stays-finished"),
+    ("it does after a failover", RERUN + restart("", "3000-2") + connects("w.1", 7), "finished-stays-finished"),
+    ("a snapshot brings it back", JOB + attempt("w.1", 4.1, 1, "succeed") + attempt("w.2", 9.1, 1, "succeed") +
+     restart("snapshot", "4000-3") + connects("w.1", 0.5, 6) + connects("w.2", 0.5, 6), ""),
+    ("its worker has ended", REPEATED + killed("w.1", 5.3), ""),
+    ("its worker returns late", RERUN + restart("snapshot", "3000-2") + connects("w.1", 9), ""),
+    ("its worker is stopped", REPEATED + [f"-w.1 {tenth / 10} tick" for tenth in range(71, 95)], ""),
+    ("its worker was stopped later", REPEATED + [f"-w.1 {tenth / 10} tick" for tenth in range(80, 95)],
+     "finished-stays-finished"),
+    ("another fault precedes the list", REPEATED + ["journal 7.1 outage", "journal 8 repaired"], ""),
+    ("its worker has no window", REPEATED + ["w.1 0 setting failover.window 0"], ""),
+    ("its worker is of the release", REPEATED + ["-start w.1", "journal 0 start w.1 released"], ""),
+    ("its follow-up is in the window", FOLLOWED, "finished-stays-finished"),
+    ("its follow-up has left the window", FOLLOWED + ["w.1 0 setting failover.window 3s"], ""),
+    ("an older job has run", REPEATED + OLDER_JOB, "finished-stays-finished"),
+    ("that job has its key", [line.replace("key=none", "key=attr:k") for line in REPEATED] + OLDER_JOB, ""),
+    ("a new member has waited for Redis", NEW_MEMBER + connects("w.1", 7), "finished-stays-finished"),
+    ("it has not", [line.replace("journal 0 start w.2", "journal 5.9 start w.2") for line in NEW_MEMBER] +
+     connects("w.1", 7), ""),
+    ("an empty restart loses an old event", LOST_FOR_GOOD + restart("empty", "0-0", 70), ""),
+    ("it loses one within the window", LOST_FOR_GOOD + restart("empty", "0-0", 50),
+     "acknowledged-is-kept accepted-is-kept"),
+    ("an empty restart is reported", restart("empty", "0-0") + [gap(1, 5, "flushed")], ""),
+    ("a snapshot is reported as one", restart("snapshot", "3000-2") + [gap(1, 5, "flushed")], "gaps-have-a-cause"),
+    ("a job is skipped although its follow-up is lost", SKIPPED_INPUT, "chain-delivery"),
+    ("it runs again instead", SKIPPED_INPUT + REDELIVERED, ""),
+    ("a successor repeats a resent event", HANDED_OVER + closed("c.1", 7), "checkpoint-duplicates"),
+    ("it does after a kill", HANDED_OVER + killed("c.1", 7), ""),
+    ("an earlier event was unfinished", HANDED_OVER + closed("c.1", 7) + UNFINISHED, ""),
+]
+
 CASES: list[tuple[str, list[str], str]] = [
+    *RESENDING_CASES,
     *DEFAULTS_CASES,
     *ROOM_CASES,
     *OPTION_CASES,
@@ -577,6 +646,10 @@ CASES: list[tuple[str, list[str], str]] = [
      "nothing-from-before"),
     ("a step back after the first connection", SET_BACK, "nothing-from-before"),
     ("a step back before it", SET_BACK + CONNECTS_LATE, ""),
+    ("a first connection while positions stand still", STANDSTILL + call("d.1", 6, "new", 2), ""),
+    ("it gets events from long before", STANDSTILL + call("d.1", 5.8, "new", 1) + call("d.1", 6, "new", 2),
+     "nothing-from-before"),
+    ("the clock has caught up", STANDSTILL + step(4, 60) + call("d.1", 6, "new", 2), "nothing-from-before"),
     ("a slow first barrier", PAST_EVENT + CONNECTS_LATE + ["d.1 3 confirmed new"], ""),
     ("a quick first barrier", PAST_EVENT + CONNECTS_LATE + ["d.1 3.4 confirmed new"], "nothing-from-before"),
     ("a second entry", ["journal 17.1 stored p.1:2 3001-3"], "stored-once"),
@@ -696,6 +769,8 @@ def main() -> bool:
         "a seed of check-chaos fills the default outbox": "full-outbox" in make_plan(100000004).features,
         "its listener uses up the reserve, and recovers in an outage": any(
             RESERVE_FLOOD in str(fault) and "listener well" in str(fault) for fault in make_plan(100000004).faults),
+        "seeds restart one server from a snapshot, and empty": {"snapshot-restart", "empty-restart"} <= {
+            *make_plan(300000067).features},
         "the journal has what the old master trimmed": records_old_masters_trimming(),
     }
     for title, edits, rule in CASES:

@@ -66,6 +66,15 @@ class Server:
         self.responsive = True
         require(f"the server in {self.folder}", lambda: self.call("PING"))
 
+    def start_without_log(self, keeps_snapshot: bool) -> None:
+        """Ignores the append-only file, and then writes a new one, so that later restarts lose nothing."""
+        if not keeps_snapshot:
+            (self.folder / "dump.rdb").unlink(missing_ok=True)
+        self.start("appendonly no")
+        self.configure("appendonly", "yes")
+        require("the append-only file", lambda: all(
+            self.info("persistence")[f"aof_rewrite_{state}"] == "0" for state in ("scheduled", "in_progress")))
+
     @contextmanager
     def connect(self) -> Iterator[Callable[..., Any]]:
         """Yields a function that runs commands on one connection."""
@@ -95,6 +104,12 @@ class Server:
             yield
             call("CONFIG", "SET", "maxclients", limit)
             self.responsive = True
+
+    @contextmanager
+    def pausing_writes(self) -> Iterator[None]:
+        self.call("CLIENT", "PAUSE", 60000, "WRITE")
+        yield
+        self.call("CLIENT", "UNPAUSE")
 
     def info(self, section: str) -> dict[str, str]:
         return dict(line.split(":", 1) for line in self.call("INFO", section).splitlines() if ":" in line)

@@ -9,6 +9,7 @@ import rules_delivery as delivery
 import rules_honesty as honesty
 import rules_jobs as jobs
 import rules_redis as redis
+import rules_resending as resending
 import rules_room as room
 import rules_shared as shared
 import rules_sharing as sharing
@@ -44,7 +45,7 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     jobs.hung_jobs_time_out, jobs.pause_holds, jobs.purge_removes_backlog, jobs.limit_is_true, *RESTING_RULES,
     honesty.counts_are_true, honesty.stalled_is_not_healthy, honesty.conflicts_are_reported,
     sharing.no_idling_beside_work, shared.retries_in_place, honesty.loss_reports_are_true, room.partial_is_true,
-    room.local_delivery_continues, room.healthy_jobs_survive,
+    room.local_delivery_continues, room.healthy_jobs_survive, resending.finished_stays_finished,
 ]}
 
 
