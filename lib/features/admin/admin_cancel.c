@@ -1,7 +1,6 @@
 /* admin_cancel.c - cancels a scheduled event, with cancel.lua. A call is prepared on the caller's
  * thread and runs on the loop. */
 #include "features/admin/admin_cancel.h"
-#include "base/clock.h"
 #include "base/err.h"
 #include "base/rand.h"
 #include "redis/shard/access.h"
@@ -92,7 +91,7 @@ struct evb_admin *evb_cancel_new(struct evbus *bus, const char *type, const char
     struct cancel *call = evb_admin_new(bus, sizeof *call, ask_cancel, take_cancelled);
     if (!call)
         return NULL;
-    atomic_store(&bus->changed_us, evb_clock_mono_us());
+    evb_window_note_bypass();
     memcpy(call->id, id, strlen(id) + 1);
     evb_rand_bytes(&call->number, sizeof call->number);
     evb_list_init(&call->replicas.node);

@@ -420,7 +420,7 @@ static struct call *call_new(struct evbus *bus, enum evb_key_lease_verb verb, co
         evb_fail_memory();
         return NULL;
     }
-    atomic_store(&bus->changed_us, evb_clock_mono_us());
+    evb_window_note_bypass();
     memcpy(call->key, before ? prefix.data : "", before);
     memcpy(call->key + before, key, room - before);
     evb_buf_fini(&prefix);

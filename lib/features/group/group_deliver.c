@@ -116,6 +116,8 @@ static void give(struct evb_group *group, struct evb_member *member, struct evb_
     hold->to_handler = !member->sub->queue;
     /* Without a window, the bus could not resend what a job publishes. */
     hold->print = evb_redis_has_window(group->all->redis) ? evb_finished_print(group, event) : 0;
+    if (hold->entry.key[0])
+        evb_finished_note_ordered(hold, event);
     int failures = hold->base.attempt - hold->doubt - 1;
     hold->final = failures >= member->retries;
     if (used_attempts(failures, hold->entry.times) > member->retries &&

@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/minmax.h"
+#include "event/resent.h"
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +14,7 @@ enum {
     RING_LEAST = 64,
     RING_MOST = 131072, /* 2 MiB */
     HASH_MOST = 262144, /* about 19 MB */
+    KEYS_MOST = 16384,  /* fields for the ordering keys of one group */
     CALL_FIELDS = 256,
     COUNT_EVERY = 1024, /* jobs; a restart that loses nothing adds at most these to the hash */
 };
@@ -54,6 +56,14 @@ const char *evb_finished_field(uint64_t print, char text[EVB_PRINT_TEXT])
     return text;
 }
 
+const char *evb_finished_key_field(const struct evb_group *group, const char *key,
+                                   char text[EVB_PRINT_TEXT])
+{
+    uint64_t share = mix_text(0, key, strlen(key)) % KEYS_MOST;
+    snprintf(text, EVB_PRINT_TEXT, "<%" PRIx64, mix(group->resent.print, share));
+    return text;
+}
+
 /* ---- the hash ---- */
 
 static int64_t server_ms(const struct evb_groups *all)
@@ -74,7 +84,7 @@ static void clear_fields(struct evb_finished_jobs *jobs)
     jobs->fields = (struct evb_words){0};
 }
 
-static void send_fields(struct evb_groups *all)
+void evb_finished_flush(struct evb_groups *all)
 {
     struct evb_words *fields = &all->finished.fields;
     struct evb_args args = {0};
@@ -88,12 +98,17 @@ static void send_fields(struct evb_groups *all)
         all->finished.state = EVB_FINISHED_DUE;
 }
 
+static void put_field(struct evb_groups *all, const char *field, int64_t value)
+{
+    EVB_WORDS(&all->finished.fields, field, EVB_NUMBER(value));
+    if (all->finished.fields.count >= (size_t)2 * CALL_FIELDS)
+        evb_finished_flush(all);
+}
+
 static void put(struct evb_groups *all, uint64_t print, int64_t value)
 {
     char field[EVB_PRINT_TEXT];
-    EVB_WORDS(&all->finished.fields, evb_finished_field(print, field), EVB_NUMBER(value));
-    if (all->finished.fields.count >= (size_t)2 * CALL_FIELDS)
-        send_fields(all);
+    put_field(all, evb_finished_field(print, field), value);
 }
 
 /* If a follow-up may be lost and cannot be resent, only running the job again restores it. */
@@ -153,7 +168,7 @@ void evb_finished_note(struct evb_hold *hold)
     struct evb_groups *all = hold->group->all;
     const struct evb_input *input = hold->input;
     int64_t began_us = input ? atomic_load(&input->run.began_us) : 0;
-    if (!hold->print || began_us <= atomic_load(&all->bus->changed_us)) {
+    if (!hold->print || began_us <= evb_window_bypassed_us()) {
         evb_finished_retract(hold);
         return;
     }
@@ -169,6 +184,26 @@ void evb_finished_note(struct evb_hold *hold)
 }
 
 /* ---- running jobs, and starts ---- */
+
+/* Whether a snapshot or replica may have brought the job back. A new process knows only of a
+ * restart. */
+static bool predates_loss(const struct evb_groups *all, const evbus_event *event)
+{
+    int64_t loss_ms = evb_max(all->finished.loss_ms, evb_redis_running_since_ms(all->redis));
+    int64_t ago_ms = evb_loop_round_ms(&all->bus->loop) - loss_ms;
+    return loss_ms && ago_ms < KEEP_MS && (int64_t)event->position.ms < server_ms(all) - ago_ms;
+}
+
+void evb_finished_note_ordered(const struct evb_hold *hold, const evbus_event *event)
+{
+    struct evb_group *group = hold->group;
+    char field[EVB_PRINT_TEXT];
+    if (!evb_event_is_resent(event) && !predates_loss(group->all, event))
+        return;
+    int64_t first_ms = evb_event_is_resent(event) ? evb_resent_of(event).first_ms : 0;
+    put_field(group->all, evb_finished_key_field(group, hold->entry.key, field),
+              first_ms ? first_ms : (int64_t)event->position.ms);
+}
 
 void evb_finished_retract(struct evb_hold *hold)
 {
@@ -234,7 +269,7 @@ static void on_count(const struct evb_reply *reply, void *user)
         if (job->began_ms > jobs->horizon_ms && may_skip(all, job))
             put(all, job->print & ~HAS_FOLLOW_UPS, 0);
     }
-    send_fields(all);
+    evb_finished_flush(all);
     evb_group_send_soon(all);
 }
 
@@ -246,7 +281,7 @@ static void make_others_wait(struct evb_groups *all)
     if (now_ms - jobs->waited_ms < WAIT_MS / 3)
         return;
     jobs->waited_ms = now_ms;
-    EVB_WORDS(&jobs->fields, EVB_FINISHED_WAIT, EVB_NUMBER(server_ms(all) + WAIT_MS));
+    put_field(all, EVB_FINISHED_WAIT, WAIT_MS);
 }
 
 void evb_finished_on_link_up(struct evb_groups *all)
@@ -254,6 +289,7 @@ void evb_finished_on_link_up(struct evb_groups *all)
     if (!all->down_ms || !evb_redis_may_have_lost(all->redis))
         return;
     all->finished.state = EVB_FINISHED_DUE;
+    all->finished.loss_ms = evb_clock_mono_ms();
     clear_fields(&all->finished); /* the follow-ups of these jobs may be lost */
 }
 
@@ -282,7 +318,7 @@ void evb_finished_send(struct evb_groups *all, bool is_heartbeat)
              evb_redis_send(all->redis, (const char *[]){"GET", all->wire.finished_count, NULL},
                             on_count, all))
         jobs->state = EVB_FINISHED_ASKED;
-    send_fields(all);
+    evb_finished_flush(all);
 
     if (jobs->state == EVB_FINISHED_LISTED &&
         jobs->count - jobs->stored >= (is_heartbeat ? 1 : COUNT_EVERY))
@@ -292,7 +328,7 @@ void evb_finished_send(struct evb_groups *all, bool is_heartbeat)
 void evb_finished_leave(struct evb_groups *all)
 {
     const char *words[] = {"PEXPIRE", all->wire.finished_count, "0", NULL};
-    send_fields(all);
+    evb_finished_flush(all);
     if (all->finished.stored > 0)
         evb_redis_send(all->redis, words, evb_redis_ignore, all);
 }

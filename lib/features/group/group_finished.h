@@ -8,6 +8,7 @@
  *
  *   a job's fingerprint   0 if it is finished, or the time until which it counts as running
  *   a group's fingerprint "START SEEN" (event/resent.h), from the bus that has created the group
+ *   "<" and a key's       the first time of the oldest job of that ordering key that has run since
  *   EVB_FINISHED_WAIT     the time until which some bus has more to add
  *
  * Times are the server's. A job is listed only if skipping it loses nothing, so the bus first
@@ -18,12 +19,18 @@
 #include "features/group/group_state.h"
 
 #define EVB_FINISHED_WAIT "wait"
-enum { EVB_PRINT_TEXT = 17 };
+enum { EVB_PRINT_TEXT = 18 };
 
 /* The same in all processes. With `event`, that of the job, or 0 if no bus can resend it. */
 uint64_t evb_finished_print(const struct evb_group *group, const evbus_event *event);
 const char *evb_finished_field(uint64_t print, char text[EVB_PRINT_TEXT]); /* returns `text` */
 
+const char *evb_finished_key_field(const struct evb_group *group, const char *key,
+                                   char text[EVB_PRINT_TEXT]); /* likewise */
+
+/* A job with an ordering key is delivered. If it is from before a loss, the later jobs of its key
+ * must follow it, also the finished ones. */
+void evb_finished_note_ordered(const struct evb_hold *hold, const evbus_event *event);
 /* The job is acknowledged, and Redis has had its follow-ups. */
 void evb_finished_note(struct evb_hold *hold);
 void evb_finished_retract(struct evb_hold *hold); /* a job that is listed as running has ended */
@@ -33,7 +40,8 @@ void evb_finished_renew(struct evb_group *group); /* the jobs that are listed as
 
 void evb_finished_on_link_up(struct evb_groups *all);
 void evb_finished_on_link_down(struct evb_groups *all);
-/* Sends what is due, after the results of jobs. May move the next evb_group_arm() forward. */
+void evb_finished_flush(struct evb_groups *all); /* sends the fields that have been collected */
+/* Sends all that is due. May move the next evb_group_arm() forward. */
 void evb_finished_send(struct evb_groups *all, bool is_heartbeat);
 void evb_finished_leave(struct evb_groups *all); /* the bus is closing */
 void evb_finished_fini(struct evb_finished_jobs *jobs);

@@ -15,6 +15,7 @@ enum {
     POSTPONE_MS = 1000
 };
 enum { WAIT, START, FIRST_JOB }; /* the fields of a lookup */
+enum { JOB, KEY, JOB_FIELDS };   /* those of each job */
 
 struct held {
     struct evb_node node;
@@ -73,18 +74,23 @@ static const char *value_at(const struct evb_reply *reply, size_t index)
     return exists ? reply->item[index]->text : NULL;
 }
 
-/* A time that is further ahead than `most_ms` is from before the clock was set back. */
-static bool is_future(const struct evb_groups *all, const char *time, int64_t most_ms)
+/* The milliseconds from the lookup until this time; 0: there is none. */
+static int64_t left_ms(const struct evb_group *group, const char *time)
 {
-    int64_t now_ms = evb_server_clock_now_ms(&evb_redis_recovery(all->redis)->clock);
     int64_t ms = time ? strtoll(time, NULL, 10) : 0;
-    return ms > now_ms && ms - now_ms <= most_ms;
+    return ms > group->resent.asked_ms ? ms - group->resent.asked_ms : 0;
 }
 
-static bool expects_more(const struct evb_groups *all, const struct evb_reply *reply)
+static bool may_wait(const struct evb_groups *all)
 {
-    return evb_clock_mono_ms() - all->up_ms < WAIT_MOST_MS &&
-           is_future(all, value_at(reply, WAIT), INT64_MAX);
+    return evb_clock_mono_ms() - all->up_ms < WAIT_MOST_MS;
+}
+
+/* An older job of its key has run since, and would otherwise have the last word. */
+static bool is_overtaken(const struct held *held, const char *oldest)
+{
+    return oldest && held->hold->entry.key[0] &&
+           (!held->mark.first_ms || strtoll(oldest, NULL, 10) <= held->mark.first_ms);
 }
 
 static bool precedes_start(const struct held *held, const char *start)
@@ -117,16 +123,22 @@ static void deliver(struct evb_group *group, struct held *held)
 
 /* False: a bus that is still resending may list the job. */
 static bool decide(struct evb_group *group, struct held *held, const struct evb_reply *reply,
-                   const char *value)
+                   size_t index)
 {
-    bool is_done = (value && !strcmp(value, "0")) || precedes_start(held, value_at(reply, START));
-    if (!is_done && held->print && expects_more(group->all, reply))
+    const char *value = value_at(reply, index + JOB);
+    bool is_finished = value && !strcmp(value, "0");
+    bool is_needless = (is_finished && !is_overtaken(held, value_at(reply, index + KEY))) ||
+                       precedes_start(held, value_at(reply, START));
+    if (held->print && !is_finished && !is_needless && may_wait(group->all) &&
+        left_ms(group, value_at(reply, WAIT)) > 0)
         return false;
 
+    /* A time that is further ahead is from before the clock was set back. */
+    int64_t running_ms = left_ms(group, value);
     evb_list_remove(&held->node);
-    if (is_done) {
+    if (is_needless) {
         skip(group, held->hold);
-    } else if (is_future(group->all, value, 2 * group->all->reclaim_ms)) {
+    } else if (running_ms > 0 && running_ms <= 2 * group->all->reclaim_ms) {
         held->hold->due_ms = evb_clock_mono_ms() + POSTPONE_MS;
         evb_group_requeue_hold(group, held->hold, EVB_BACK_UNBEGUN_DELAYED);
     } else {
@@ -144,11 +156,11 @@ static void on_looked_up(const struct evb_reply *reply, void *user)
     if (!reply)
         return; /* evb_resent_return_all() follows */
 
-    for (size_t i = FIRST_JOB; evb_resent_blocks_group(group); i++) {
+    for (size_t i = FIRST_JOB; evb_resent_blocks_group(group); i += JOB_FIELDS) {
         struct held *held = held_at(resent->held.next);
         if (!held->is_asked)
             break;
-        if (!decide(group, held, reply, value_at(reply, i))) {
+        if (!decide(group, held, reply, i)) {
             resent->ask_at_ms = evb_clock_mono_ms() + AGAIN_MS;
             break;
         }
@@ -158,28 +170,32 @@ static void on_looked_up(const struct evb_reply *reply, void *user)
 
 static void look_up(struct evb_group *group)
 {
-    char texts[1 + EVB_GROUP_BATCH][EVB_PRINT_TEXT];
-    const char *words[2 + FIRST_JOB + EVB_GROUP_BATCH + 1] = {
-        "HMGET", group->all->wire.finished, EVB_FINISHED_WAIT,
-        evb_finished_field(group->resent.print, texts[0])};
-    size_t count = 0;
+    enum { FIELDS = FIRST_JOB + EVB_GROUP_BATCH * JOB_FIELDS };
+    char texts[FIELDS][EVB_PRINT_TEXT];
+    const char *words[2 + FIELDS + 1] = {"HMGET", group->all->wire.finished, EVB_FINISHED_WAIT};
+    const char **fields = words + 2;
+    size_t i = FIRST_JOB;
+    fields[START] = evb_finished_field(group->resent.print, texts[START]);
     EVB_LIST_EACH(&group->resent.held, node) {
         struct held *held = held_at(node);
-        held->is_asked = count < EVB_GROUP_BATCH;
+        held->is_asked = i < FIELDS;
         if (!held->is_asked)
             continue;
-        words[2 + FIRST_JOB + count] = evb_finished_field(held->print, texts[1 + count]);
-        count++;
+        fields[i + JOB] = evb_finished_field(held->print, texts[i + JOB]);
+        fields[i + KEY] = evb_finished_key_field(group, held->hold->entry.key, texts[i + KEY]);
+        i += JOB_FIELDS;
     }
+    group->resent.asked_ms = evb_server_clock_now_ms(&evb_redis_recovery(group->all->redis)->clock);
     group->resent.is_asking = evb_group_command(group, words, on_looked_up);
 }
 
-/* While the reply with its count is pending, this bus has not listed its own jobs. */
+/* This bus first lists its own jobs, and looks again meanwhile. */
 void evb_resent_check(struct evb_group *group)
 {
     struct evb_groups *all = group->all;
     if (!evb_resent_blocks_group(group) || group->resent.is_asking || !evb_group_is_ready(all) ||
-        all->finished.state == EVB_FINISHED_ASKED)
+        all->finished.state == EVB_FINISHED_ASKED ||
+        (all->finished.state == EVB_FINISHED_DUE && may_wait(all)))
         return;
     int64_t at_ms = evb_max(all->members_back_ms, group->resent.ask_at_ms);
     if (evb_clock_mono_ms() < at_ms)

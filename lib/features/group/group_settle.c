@@ -231,6 +231,7 @@ static void send_list(struct evb_group *group, struct evb_node *list, struct evb
 
 void evb_group_send(struct evb_group *group)
 {
+    evb_finished_flush(group->all); /* before a result releases the next job of a key */
     send_list(group, &group->acks, &group->told_acks, send_acks);
     send_list(group, &group->backs, &group->told_backs, send_backs);
 }

@@ -237,6 +237,7 @@ struct evb_group_resent { /* group_resent.c; group_finished.c changes the start 
     uint64_t print;       /* fixed after init: the group's fingerprint */
     struct evb_node held; /* entries that await their lookup, in the order of their delivery */
     bool is_asking;       /* the reply to a lookup is pending */
+    int64_t asked_ms;     /* the server's time when it was sent */
     int64_t ask_at_ms;    /* monotonic: no lookup until then */
     /* If this bus has created the group with from=: see event/resent.h. Otherwise 0. */
     int64_t start_ms, seen_ms, seen_mono_ms;
@@ -257,6 +258,7 @@ struct evb_finished_jobs { /* group_finished.c */
     uint64_t room, count;
     uint64_t stored;         /* the last count that was sent to Redis or read there */
     int64_t horizon_ms;      /* monotonic, as of the last disconnection: older jobs are forgotten */
+    int64_t loss_ms;         /* monotonic: when it last reached a server that may have lost data */
     int64_t waited_ms;       /* monotonic: when it last made the other members wait */
     struct evb_words fields; /* for the hash, not yet sent */
 };

@@ -9,7 +9,6 @@ struct publisher {
     struct evb_node node;
     uint64_t seq, ms; /* of its last delivered event; `ms` is from the position */
     uint64_t floor;   /* a recalled event up to this number would now be out of order */
-    uint64_t lost_ms; /* `ms` at the last rollback or resent event; 0: there was none */
     unsigned losses;  /* evb_progress.losses when the last event was delivered */
     bool stored;      /* the last event came from the history, so it is not forged */
     char name[EVB_NODE_LENGTH];
@@ -367,8 +366,8 @@ void evb_progress_roll_back(struct evb_progress *progress, struct evb_position a
     progress->confirmed = true;
     progress->reread_ms = start_ms;
     evb_progress_expect_duplicates(progress);
-    EVB_LIST_EACH(&progress->by_age, node)
-        publisher_of(node)->lost_ms = publisher_of(node)->ms;
+    if (!evb_list_empty(&progress->by_age))
+        progress->lost_ms = publisher_of(progress->by_age.prev)->ms;
     pthread_mutex_lock(&progress->lock);
     rewind_to(progress, at);
     pthread_mutex_unlock(&progress->lock);
@@ -578,7 +577,7 @@ enum evb_taken evb_progress_offer(struct evb_progress *progress, evbus_event *ev
     if (numbered && verdict == DELIVER) {
         publisher->seq = event->seq;
         publisher->ms = time_of(progress, event);
-        publisher->lost_ms = resent ? publisher->ms : publisher->lost_ms;
+        progress->lost_ms = resent ? publisher->ms : progress->lost_ms;
         publisher->losses = progress->losses;
         publisher->stored = source == EVB_PROGRESS_STORED;
     }
@@ -728,18 +727,22 @@ static void exclude_pending(struct evb_node *list, struct evb_finished *finished
     }
 }
 
+/* It includes publishers that have resent nothing: repeating only their events would put those
+ * after newer ones. */
 size_t evb_progress_list_finished(struct evb_progress *progress, struct evb_position at,
                                   struct evb_finished list[], size_t most)
 {
     struct evb_node *all = &progress->by_age;
     size_t count = 0;
+    if (!progress->lost_ms || progress->lost_ms + EVB_SEEN_IDLE_MS < at.ms)
+        return 0;
     pthread_mutex_lock(&progress->lock);
     for (struct evb_node *node = all->prev; node != all && count < most; node = node->prev) {
         const struct publisher *from = publisher_of(node);
-        if (!from->lost_ms || from->lost_ms + EVB_SEEN_IDLE_MS < at.ms)
+        if (from->ms + EVB_SEEN_IDLE_MS < at.ms)
             continue;
         struct evb_finished *finished = &list[count];
-        *finished = (struct evb_finished){.seq = from->seq, .ms = from->lost_ms};
+        *finished = (struct evb_finished){.seq = from->seq, .ms = progress->lost_ms};
         memcpy(finished->node, from->name, EVB_NODE_LENGTH);
         exclude_pending(&progress->placed, finished);
         exclude_pending(&progress->unplaced, finished);
@@ -758,7 +761,7 @@ void evb_progress_add_finished(struct evb_progress *progress, const struct evb_f
     if (!from || from->seq >= finished->seq)
         return;
     from->seq = from->floor = finished->seq;
-    from->ms = from->lost_ms = finished->ms;
+    from->ms = progress->lost_ms = finished->ms;
     from->stored = true;
 }
 

@@ -54,10 +54,10 @@ struct evb_checkpoint {
     const char *epoch; /* of the history that contains `at`; "": unknown */
 };
 
-struct evb_finished {               /* of a publisher that may resend events, or has done so */
+struct evb_finished {               /* of one publisher, after a rollback */
     char node[EVB_NODE_LENGTH + 1]; /* the publisher */
     uint64_t seq;                   /* its events up to this number are handled */
-    uint64_t ms;                    /* the time in the position of one of the last of them */
+    uint64_t ms;                    /* evb_progress.lost_ms */
 };
 
 struct evb_progress;
@@ -82,6 +82,7 @@ struct evb_progress {
     enum evb_progress_state state;
     struct evb_cursor cursor;   /* where reading continues; LIVE: `bus_cursor` applies instead */
     struct evb_position origin; /* start or last takeover; earlier events are not wanted */
+    uint64_t lost_ms;   /* the time in its position at the last rollback or resent event; or 0 */
     uint64_t reread_ms; /* a reread skips earlier positions, also on the next connection; or 0 */
     struct evb_position joined; /* JOINED: the history was read up to here */
     int64_t barrier_ms;         /* JOINED: server time at the last barrier before joining */

@@ -47,6 +47,7 @@ static void rewind_item(struct evb_outbox *outbox, struct evb_item *item)
         if (!item->again)
             item->last_ms = outbox->server_ms;
     } else if (item->state == EVB_ITEM_WRITTEN || item->state == EVB_ITEM_STORED) {
+        item->suspect |= item->scripted && item->state == EVB_ITEM_STORED;
         item->state = EVB_ITEM_QUEUED;
         item->sent = EVB_ITEM_IN_DOUBT;
         if (!outbox->may_resend)
@@ -98,6 +99,8 @@ int64_t evb_outbox_check(struct evb_outbox *outbox, uint64_t mark, bool moved)
     int64_t now_ms = evb_clock_rough_ms(), lacking = 0;
     EVB_LIST_EACH(&outbox->items, node) {
         struct evb_item *item = evb_item_of(node);
+        item->suspect |= lacking > 0 && item->scripted && item->state == EVB_ITEM_QUEUED &&
+                         item->sent == EVB_ITEM_IN_DOUBT;
         if (item->state != EVB_ITEM_UNCHECKED || !evb_outbox_speaks_for(outbox, item))
             continue;
         if (item->scripted ? evb_item_last_seq(item) <= mark : !moved) {

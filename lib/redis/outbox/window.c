@@ -134,3 +134,15 @@ void evb_window_remove(struct evb_window *window, const struct evb_item *item)
 {
     count_item(window, item, -1);
 }
+
+static _Atomic int64_t bypassed_us;
+
+void evb_window_note_bypass(void)
+{
+    atomic_store(&bypassed_us, evb_clock_mono_us());
+}
+
+int64_t evb_window_bypassed_us(void)
+{
+    return atomic_load(&bypassed_us);
+}

@@ -47,4 +47,9 @@ int64_t evb_window_age_ms(const struct evb_window *window, const struct evb_item
 void evb_window_add(struct evb_window *window, struct evb_item *item);
 void evb_window_remove(struct evb_window *window, const struct evb_item *item);
 
+/* This process has written something that no window will restore: a cancellation or replacement, a
+ * claim, or the events of a bus that ends. A running job may have done so. Any thread. */
+void evb_window_note_bypass(void);
+int64_t evb_window_bypassed_us(void); /* monotonic: the last such call; 0: none */
+
 #endif

@@ -102,6 +102,12 @@ bool evb_redis_may_have_lost(const struct evb_redis *redis)
     return redis->may_have_lost;
 }
 
+/* Its uptime is in whole seconds. */
+int64_t evb_redis_running_since_ms(const struct evb_redis *redis)
+{
+    return redis->role.id[0] && redis->role.started_ms > 0 ? redis->role.started_ms - 2000 : 0;
+}
+
 bool evb_redis_has_window(const struct evb_redis *redis)
 {
     return redis->outbox.window.length_ms > 0;

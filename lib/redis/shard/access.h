@@ -41,6 +41,8 @@ int64_t evb_redis_round_trip_us(const struct evb_redis *redis); /* see asks.h */
 bool evb_redis_needs_replicas(const struct evb_redis *redis);
 /* False if the server has been the master, without a restart, since the previous connection. */
 bool evb_redis_may_have_lost(const struct evb_redis *redis);
+/* Monotonic: the server has not started before this time; 0: unknown. */
+int64_t evb_redis_running_since_ms(const struct evb_redis *redis);
 bool evb_redis_has_window(const struct evb_redis *redis); /* it resends what Redis loses */
 /* In an event's completion callback: true if an earlier attempt may have reached subscribers. */
 bool evb_redis_was_resent(const struct evb_redis *redis);

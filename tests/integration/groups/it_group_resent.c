@@ -197,9 +197,30 @@ END_TEST
 
 /* ---- jobs that must run again ---- */
 
-enum deed { NOTHING, PUBLISHES, FORGETS, CANCELS, CLAIMS, HAS_NO_WINDOW, IS_IN_SNAPSHOT, DEEDS };
+enum deed {
+    NOTHING,
+    PUBLISHES,
+    FORGETS,
+    CANCELS,
+    CLAIMS,
+    REPLACES,
+    ENDS_BUS,
+    HAS_NO_WINDOW,
+    IS_IN_SNAPSHOT,
+    DEEDS
+};
 
 static evbus *doer;
+static atomic_int is_held;
+
+static void schedule_poll(evbus *bus, int delay_ms)
+{
+    evbus_event *event = evbus_event_new("feed.poll");
+    evbus_event_set_id(event, "poll");
+    evbus_event_set_delay(event, delay_ms);
+    evbus_publish_event(bus, event, 0);
+    evbus_event_unref(event);
+}
 
 static void ignore(int, void *)
 {
@@ -210,10 +231,14 @@ static int do_deed(evbus_sub *sub, evbus_event *event, void *user)
     enum deed deed = *(const int *)user;
     if (event_number(event) == 1 && (deed == PUBLISHES || deed == FORGETS))
         evbus_publish(doer, "follow.up", "1");
+    if (event_number(event) == 1 && (deed == PUBLISHES || deed == REPLACES))
+        schedule_poll(doer, 3600000);
     if (event_number(event) == 1 && deed == CANCELS)
         evbus_cancel_async(doer, "order.expired", "7", ignore, NULL);
     if (event_number(event) == 1 && deed == CLAIMS)
         evbus_claim_async(doer, "order-7", 0, ignore, NULL);
+    if (event_number(event) == 1 && deed == ENDS_BUS && seen.received == 0)
+        handle_hold(sub, event, &is_held);
     return recorder_handle(sub, event, &seen);
 }
 
@@ -226,14 +251,23 @@ START_TEST(job_runs_again_if_skipping_would_lose_its_writes)
                     : deed == FORGETS     ? "outbox.events"
                                           : NULL,
                     deed == FORGETS ? "10" : "0");
-    must_subscribe(doer, "job.run", "group=g", do_deed, &deed);
+    must_subscribe(doer, "job.run", "group=g deliver=workers", do_deed, &deed);
     publisher = open_bus(NULL, NULL);
+    if (deed == REPLACES)
+        schedule_poll(publisher, 3600000);
     if (deed == IS_IN_SNAPSHOT)
         must(evbus_group_pause(publisher, "job.run", "g", suite_patience(SOON)) >= 0);
     publish_jobs(1, 1);
     if (deed == IS_IN_SNAPSHOT) {
         take_snapshot();
         must(evbus_group_resume(publisher, "job.run", "g", suite_patience(SOON)) >= 0);
+    }
+    if (deed == ENDS_BUS) {
+        expect_count(&is_held, 1, SOON);
+        evbus *brief = open_bus(NULL, NULL);
+        send_event(brief, "other", "1");
+        end_bus(brief, must_close);
+        is_held = 0;
     }
     expect_finished(STREAM, 1);
     publish_jobs(2, 2);
@@ -250,6 +284,69 @@ START_TEST(job_runs_again_if_skipping_would_lose_its_writes)
     ck_assert_int_eq(
         server_command(server, "HEXISTS evbus:history:{0}:latest %s", "evbus:events:follow.up"),
         deed == PUBLISHES || deed == FORGETS);
+}
+END_TEST
+
+/* The first job runs again because a snapshot has it, or because its worker has ended. */
+START_TEST(newest_job_of_a_key_still_comes_last)
+{
+    const char *stream = "evbus:group:{0}:g:evbus:events:job.*";
+    evbus *worker = open_bus(NULL, NULL);
+    must_subscribe(worker, "job.*", "group=g key=type", recorder_handle, &seen);
+    publisher = open_bus(NULL, NULL);
+    must(evbus_group_pause(publisher, "job.*", "g", suite_patience(SOON)) >= 0);
+    publish_jobs(1, 1);
+    if (_i)
+        take_snapshot();
+    must(evbus_group_resume(publisher, "job.*", "g", suite_patience(SOON)) >= 0);
+    expect_finished(stream, 1);
+    if (!_i) {
+        end_bus(worker, must_close);
+        worker = open_bus(NULL, NULL);
+        must_subscribe(worker, "job.*", "group=g key=type", recorder_handle, &seen);
+    }
+    publish_jobs(2, 2);
+    publish_numbered(publisher, "job.other", 1, 1);
+    expect_finished(stream, 2);
+    EXPECT_SOON(recorder_has(&seen, 1, 1) && server_command(server, "XLEN %s", stream) == 0);
+    pass_time();
+
+    crash();
+    reconnect_worker(worker);
+    must(evbus_group_resume(worker, "job.*", "g", suite_patience(SOON)) >= 0);
+    ck_assert_int_eq(resend(stream, 2), 2); /* but not the job of the other key */
+}
+END_TEST
+
+static atomic_int polls;
+
+static int poll_feed(evbus_sub *, evbus_event *, void *bus)
+{
+    schedule_poll(bus, 3600000);
+    polls++;
+    return 0;
+}
+
+/* The first run is resent last, and replaces the next one: at once, when it is stored, or through
+ * an earlier version of itself. */
+START_TEST(recurring_job_continues)
+{
+    const char *stream = "evbus:group:{0}:g:evbus:events:feed.poll";
+    evbus *worker = open_bus(NULL, NULL);
+    polls = 0;
+    must_subscribe(worker, "feed.poll", "group=g", poll_feed, worker);
+    publisher = open_bus("wire.format", _i == 2 ? "cloudevents" : "evbus");
+    if (_i == 3)
+        schedule_poll(publisher, 3600000);
+    schedule_poll(publisher, _i > 0);
+    EXPECT_SOON(polls == 1 && server_command(server, "XLEN %s", stream) == 0);
+    flush(publisher);
+
+    crash();
+    reconnect_worker(worker);
+    reconnect(publisher);
+    EXPECT_SOON(polls == 2 && server_command(server, "XLEN %s", stream) == 0);
+    ck_assert_int_eq(server_command(server, "ZCARD evbus:later:{0}"), 1);
 }
 END_TEST
 
@@ -371,6 +468,8 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, copy_of_a_running_job_awaits_its_result, 120, 2);
     suite_add(suite, NULL, job_that_is_taken_over_is_looked_up, 120);
     suite_add_loop(suite, NULL, job_runs_again_if_skipping_would_lose_its_writes, 120, DEEDS);
+    suite_add_loop(suite, NULL, newest_job_of_a_key_still_comes_last, 120, 2);
+    suite_add_loop(suite, NULL, recurring_job_continues, 120, 4);
     suite_add(suite, NULL, job_of_a_command_runs_again, 120);
     suite_add_loop(suite, NULL, jobs_run_again_if_the_list_is_full_or_unreadable, 120, 2);
     suite_add(suite, NULL, deleted_group_runs_everything_again, 120);

@@ -59,6 +59,14 @@ static evbus *start_subscriber(const char *options)
     return bus;
 }
 
+/* The history ends with the event 2. from=last would take a newer event for the latest. */
+static evbus *start_after_two(const char *options)
+{
+    evbus *bus = start_subscriber(options);
+    EXPECT_SOON(strcmp(options, "from=last") != 0 || has_handled('2'));
+    return bus;
+}
+
 static void reconnect_subscriber(evbus *bus)
 {
     reconnect(bus);
@@ -80,7 +88,7 @@ START_TEST(later_subscription_skips_a_resent_event)
     send_event(script, "door.set", "2");
     end_bus(script, must_close);
     pass_time();
-    evbus *bus = start_subscriber(later[_i]);
+    evbus *bus = start_after_two(later[_i]);
     send_event(panel, "door.set", "3");
     EXPECT_SOON(has_handled('3'));
     pass_time();
@@ -191,7 +199,7 @@ START_TEST(reread_brings_nothing_from_before_the_start)
     take_snapshot();
     send_event(script, "door.set", "2");
     pass_time();
-    evbus *bus = start_subscriber(rereaders[_i]);
+    evbus *bus = start_after_two(rereaders[_i]);
     send_event(script, "door.set", "3");
     EXPECT_SOON(has_handled('3'));
     if (_i >= 2) {

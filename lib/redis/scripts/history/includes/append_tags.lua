@@ -39,11 +39,11 @@ function all.before(tag, channel, body, number)
   end
   if tag.scheduled then
     --@include schedule/includes/schedule_store.lua
-    local stored, problem = pcall(open_later(tag.scheduled_key).store, channel, body, number, tag.due, tag.scheduled)
+    local stored, result = pcall(open_later(tag.scheduled_key).store, channel, body, number, tag.due, tag.scheduled)
     if stored and tag.accept then tag.accept() end
-    if stored then return 0 end
+    if stored then return result and -3 or 0 end
     --@include includes/denied.lua
-    problem = type(problem) == 'table' and problem.err or problem
+    local problem = type(result) == 'table' and result.err or result
     return 'LOST ' .. name_denial(problem, 'time +hget +hset +hsetnx +hdel +zadd')
   end
   if tag.settling then

@@ -49,18 +49,35 @@ local function announce(waiting, due, first)
   end
 end
 
+-- Removes the mark of a resent event (event/resent.h).
+local function without_mark(text)
+  local at = string.find(text, ',"type":', 1, true)
+  local head = at and string.match(string.sub(text, 1, at - 1), '^(.*),"evbusresent":"[%d ]*"$')
+  return head and head .. string.sub(text, at) or text
+end
+
 local function open_later(at)
   local later, waiting, events, details = open_schedule(at), KEYS[at], KEYS[at + 1], KEYS[at + 3]
 
+  -- A resent event can replace a newer one, such as the next run of a recurring job. Only running its job again
+  -- restores that, so it loses its mark, and so do the events that replace it. Each publisher resends in order.
+  local function follows_resent(field, node)
+    local rest, event = select(3, later.details_of(field)) or '', redis.call('HGET', events, field)
+    return string.sub(rest, 3, 10) == string.sub(node, 1, 8) and without_mark(event) ~= event
+  end
+
   -- `word`: y or n, the id, a line feed, and optionally the envelope in the publisher's format.
   -- Both envelopes have node, local and seq in front. Needs the keys of append.lua.
+  -- Returns whether it has replaced an event.
   function later.store(channel, envelope, seq, when, word)
     local due, node = resolve(details, when, string.sub(envelope, 10, 25))
     local stored, id, at = string.match(word, '^(.)([^\n]*)\n()')
     local head = '^[^,]*,[^,]*,[^,]*,()'
     local first = redis.pcall('ZRANGE', waiting, 0, 0, 'WITHSCORES')[2]
     local field, found = later.find(channel, id)
+    local must_run = found and not follows_resent(field, node)
     local body = string.sub(envelope, (string.match(envelope, head)))
+    if must_run then body = without_mark(body) end
     redis.call('HSET', events, field, channel .. '\n{ ' .. body .. '}')
     redis.call('HSETNX', events, '', 1)
     redis.call('ZADD', waiting, due, field)
@@ -68,10 +85,12 @@ local function open_later(at)
     later.enqueue(field, due, string.format('%s %s %.0f', stored, node, seq))
     if at <= #word then
       local wire = string.sub(word, at, -2)
+      if must_run then wire = without_mark(wire) end
       redis.call('HSET', details, '\n' .. field, string.sub(wire, (string.match(wire, head))))
     end
     if found and field == id then pcall(later.remove, id .. '\n' .. channel) end
     announce(waiting, due, first)
+    return found
   end
 
   return later
