@@ -87,6 +87,21 @@ func TestDecodeRoundsNoInteger(t *testing.T) {
 	}
 }
 
+func TestDecodeFindsAnIntegerWhereverItStands(t *testing.T) {
+	for _, id := range []string{"9007199254740993", "-9007199254740993", "10000000000000001", strings.Repeat("7", 40)} {
+		for _, around := range []string{"N", "[N]", "[0.12345678901234568,N,1]", "{\"1234567890123456\":N}", "[\tN\r\n]"} {
+			for padding := 0; padding <= 16; padding++ {
+				text := strings.Repeat(" ", padding) + strings.Replace(around, "N", id, 1)
+				var value any
+				must(t, (&evbus.Event{Data: []byte(text)}).Decode(&value))
+				if !strings.Contains(fmt.Sprint(value), id) {
+					t.Errorf("%q became %v", text, value)
+				}
+			}
+		}
+	}
+}
+
 // The conversion of the README.
 func TestTheTextOfAnIDIsExact(t *testing.T) {
 	ids := []int64{7, 1<<53 + 1, 1152921504606847000, -1152921504606847000, 1 << 60, math.MaxInt64}

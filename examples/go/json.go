@@ -87,12 +87,34 @@ func hasExportedField(structure reflect.Type) bool {
 // unsafeDigits is the length of the shortest integer that a float64 can round.
 const unsafeDigits = 16
 
-func hasLongNumber(encoded []byte) bool {
-	run := 0
-	for _, c := range encoded {
-		if c < '0' || c > '9' {
-			run = 0
-		} else if run++; run == unsafeDigits {
+func isDigitAt(encoded []byte, at int) bool {
+	return at >= 0 && at < len(encoded) && encoded[at]-'0' < 10
+}
+
+func isEdgeOrOneOf(encoded []byte, at int, set string) bool {
+	return at < 0 || at >= len(encoded) || strings.IndexByte(set, encoded[at]) >= 0
+}
+
+// isUnsafeInteger reports whether the digits at start could be an integer above 2^53, not part of a fraction or a hash.
+func isUnsafeInteger(encoded []byte, start int) bool {
+	if !isEdgeOrOneOf(encoded, start-1, "-:,[ \t\r\n") || encoded[start] != '9' && !isDigitAt(encoded, start+unsafeDigits) {
+		return false
+	}
+	end := start
+	for isDigitAt(encoded, end) {
+		end++
+	}
+	return end-start >= unsafeDigits && isEdgeOrOneOf(encoded, end, ",]} \t\r\n")
+}
+
+// mayHaveUnsafeInteger reads every sixteenth byte. The first one that falls into a run of digits examines it.
+func mayHaveUnsafeInteger(encoded []byte) bool {
+	for at := unsafeDigits - 1; at < len(encoded); at += unsafeDigits {
+		start := at + 1
+		for start > at-unsafeDigits && isDigitAt(encoded, start-1) {
+			start--
+		}
+		if start <= at && start > at-unsafeDigits && isUnsafeInteger(encoded, start) {
 			return true
 		}
 	}
@@ -102,7 +124,7 @@ func hasLongNumber(encoded []byte) bool {
 // unmarshal is json.Unmarshal, but in an any, an integer that would be rounded is a json.Number.
 func unmarshal(encoded []byte, target any) error {
 	err := json.Unmarshal(encoded, target)
-	if err != nil || !holdsAny(reflect.TypeOf(target)) || !hasLongNumber(encoded) {
+	if err != nil || !holdsAny(reflect.TypeOf(target)) || !mayHaveUnsafeInteger(encoded) {
 		return err
 	}
 

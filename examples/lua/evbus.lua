@@ -331,25 +331,36 @@ end
 -- A shorter integer is always below 2^53.
 local UNSAFE_DIGITS = 16
 
+local precedes_number = {}
+for character in ("-:,[ \t\r\n"):gmatch(".") do
+    precedes_number[character:byte()] = true
+end
+
 local function is_digit_at(encoded, at)
     local byte = at > 0 and encoded:byte(at) or 0
     return byte >= 48 and byte <= 57
 end
 
--- Reads only every sixteenth byte, unless that is a digit.
+-- Whether the digits from `first` on could be an integer above 2^53, not part of a fraction or a hash.
+local function is_unsafe_integer(encoded, first)
+    if first > 1 and not precedes_number[encoded:byte(first - 1)] then
+        return false
+    elseif encoded:byte(first) ~= 57 and not is_digit_at(encoded, first + UNSAFE_DIGITS) then -- 57 is "9"
+        return false
+    end
+    local _, last = encoded:find("^%d+", first)
+    return last - first + 1 >= UNSAFE_DIGITS and not encoded:find('^[%a."]', last + 1)
+end
+
+-- Reads every sixteenth byte. The first one that falls into a run of digits examines it.
 local function may_have_unsafe_integer(encoded)
     for at = UNSAFE_DIGITS, #encoded, UNSAFE_DIGITS do
-        if is_digit_at(encoded, at) then
-            local first, last = at, at
-            while is_digit_at(encoded, first - 1) do
-                first = first - 1
-            end
-            while is_digit_at(encoded, last + 1) do
-                last = last + 1
-            end
-            if last - first + 1 >= UNSAFE_DIGITS and not encoded:find('^[."]', first - 1) then
-                return true
-            end
+        local first = at + 1
+        while first > at - UNSAFE_DIGITS and is_digit_at(encoded, first - 1) do
+            first = first - 1
+        end
+        if first <= at and first > at - UNSAFE_DIGITS and is_unsafe_integer(encoded, first) then
+            return true
         end
     end
     return false

@@ -135,6 +135,16 @@ describe("an integer in the data", function()
         end
     end)
 
+    it("is found beside fractions and long strings of digits", function()
+        local seats = ("0110"):rep(50000)
+        for _, id in ipairs({ "9007199254740993", "10000000000000001" }) do
+            for _, space in ipairs({ "", "\t", "\r\n", "     " }) do
+                local encoded = ('["%s",0.5000000000000000,1799423551566000,%s%s%s]'):format(seats, space, id, space)
+                assert.are.same({ seats, 0.5, 1799423551566000, id }, decoded(encoded))
+            end
+        end
+    end)
+
     it("keeps its digits with the conversion of the README", function()
         local ids = { "123456789012345678", "1152921504606847000", "1152921504606846976", "10000000000000000000" }
         for i, id in ipairs(decoded("[" .. table.concat(ids, ",") .. "]")) do

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-import pickle
+import marshal
 from typing import TYPE_CHECKING, Any, Dict, Optional
 
 from ._arguments import misuse
@@ -20,15 +20,15 @@ _is_relay = False  # this process has published an event whose data it had read
 
 def watch_data(event: Event, data: Any) -> Any:
     """In a relay, take a snapshot of the parsed data, which costs less than parsing it again for the check."""
-    if _is_relay:
+    if _is_relay and event._bus is None:  # a subscriber's events are rarely published as they are
         event._snapshot = _snapshot(data)
     return data
 
 
-def _snapshot(data: object) -> Optional[bytes]:
+def _snapshot(data: Any) -> Optional[bytes]:
     """Equal snapshots prove equal types and values; different ones prove nothing. They are never loaded."""
     try:
-        return pickle.dumps(data)
+        return marshal.dumps(data, 2)  # later versions depend on reference counts
     except Exception:  # the program may have assigned anything
         return None
 

@@ -16,8 +16,9 @@ from ._arguments import refusal
 NATIVE = (str, int, float, dict, list, tuple, type(None))
 ACCEPTED = "JSON's types, dataclasses, pydantic 2 models, dates, times, UUIDs, Decimals and Enums"
 SAME_KEYS = 'two keys of a dictionary are the same in JSON, such as 1 and "1"; remove or rename one'
-# A key that may stand for a number, a boolean or None. Of two equal keys, one follows a comma.
-CONVERTED_KEY = re.compile(r',"(?:[-0-9][-+.0-9e]*|true|false|null)":')
+CONVERTED = r"[-0-9][-+.0-9e]*|true|false|null"  # a key that may stand for a number, a boolean or None
+LATER_CONVERTED_KEY = re.compile(f',"(?:{CONVERTED})":')  # of two equal keys, one follows a comma
+CONVERTED_KEY = re.compile(f'"({CONVERTED})":')
 
 
 def simplified(value: Any) -> Any:
@@ -69,8 +70,10 @@ from_json = JSONDecoder().decode
 
 def _encode(value: object) -> str:
     text = _dump(value)
-    if CONVERTED_KEY.search(text):
-        _check_all_keys(text)
+    if LATER_CONVERTED_KEY.search(text):
+        keys = CONVERTED_KEY.findall(text)
+        if len(set(keys)) < len(keys):  # perhaps in different objects
+            _check_all_keys(text)
     return text
 
 
