@@ -11,6 +11,7 @@ from facts import (CLOCK_TOLERANCE, WINDOW_MARGIN, Finding, calls_of, covers, ha
                    undone_spans, was_trimmed, window_of)
 from logs import ACKED, EFULL, EPARTIAL, EVICTED, UNKNOWN, Call, Event, Gap, Position, Process, Run, Subscription
 from plan import FORBIDDEN_PATTERN
+from rules_resending import resending_spans
 
 IN_TRANSIT_SECONDS = 0.25  # A live message on a channel that the process has already can be that old.
 LEAVING_TICKS = 20
@@ -296,6 +297,7 @@ def scheduled_miscounted(run: Run, event: Event) -> str:
 def scheduled_mistimed(run: Run, events: list[Event]) -> Iterator[tuple[Event, str]]:
     """Judges the times at which the history stored them. A delay begins with the call, plus the time in transit."""
     ahead: dict[str, Event] = {}  # of those that were stored before: the one that was due last
+    busy = run.outages + resending_spans(run)
     for position, _, event in sorted((run.stored[event.id][0], event.id, event) for event in events):
         due, published = event.returned + event.delay, run.time_of(position)
         acked = event.reports[0][0] if event.outcome == ACKED else inf
@@ -306,7 +308,7 @@ def scheduled_mistimed(run: Run, events: list[Event]) -> Iterator[tuple[Event, s
                 and not overlaps(undone_spans(run), event.at, acked)):
             yield event, f"came after {other.id}, which was due later"
         since = max(due, acked)
-        if published > since + LATE_SECONDS and not overlaps(run.outages, since - LATE_SECONDS, published) and any(
+        if published > since + LATE_SECONDS and not overlaps(busy, since - LATE_SECONDS, published) and any(
                 has_history(process) and process.started + LATE_SECONDS < event.at and published < process.closing
                 and published < process.ended
                 and not overlaps(process.stalls + process.disconnections, since - LATE_SECONDS, published)

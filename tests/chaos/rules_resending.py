@@ -28,6 +28,18 @@ def resent_at(run: Run, event: Event, failover: Failover) -> float:
     return min((at for at in times if at > failover.inspected), default=inf)
 
 
+@lru_cache(maxsize=1)
+def resending_spans(run: Run) -> list[Span]:
+    """When publishers kept Redis busy with what it had lost."""
+    spans = []
+    for failover in run.failovers:
+        times = (resent_at(run, event, failover) for event in run.events.values()
+                 if event.kind != "scheduled" and event.at < failover.inspected
+                 and run.partitions[event.type] in failover.kept)
+        spans.append((failover.cut, max((at for at in times if at < inf), default=failover.cut)))
+    return spans
+
+
 def reconnected(process: Process, failover: Failover) -> float:
     """When it had reached the new master. Until the old one steps down, a bus can connect to either."""
     times = [at for at in process.connections if at > failover.inspected]

@@ -544,6 +544,9 @@ NEW_MEMBER = [line for line in RESENT if not line.startswith("w.2 0.5 log")] + r
     attempt("w.2", 9.1, 1, "succeed")
 LOST_FOR_GOOD = DEFAULTS + [gap(0, 80, "rolled-back", at=80), "journal 85 healed", "journal 86 snapshot",
                             "journal 86 stored p.1:2 80000-1", "journal 87 settled"]
+DUE_AFTER_A_RESTART = restart("snapshot", "2000-1") + [
+    "-stored p.1:2", "journal 0 partition s 0", "p.1 7 publish p.1:3 scheduled s 0 0 1000", "p.1 7 published p.1:3 2",
+    "p.1 7.1 report p.1:3 1 0 -", "journal 17.1 stored p.1:3 10000-3"]
 # Only the resent p.1:3 can restore w.1:2, because w.1 is dead.
 SKIPPED_INPUT = [line.replace("partition k1 1", "partition k1 0").replace("stored p.1:3 2600-3", "stored p.1:3 5000-3")
                  for line in UNDONE] + killed("w.1", 3.2)
@@ -578,6 +581,8 @@ RESENDING_CASES: list[tuple[str, list[str], str]] = [
      "acknowledged-is-kept accepted-is-kept"),
     ("an empty restart is reported", restart("empty", "0-0") + [gap(1, 5, "flushed")], ""),
     ("a snapshot is reported as one", restart("snapshot", "3000-2") + [gap(1, 5, "flushed")], "gaps-have-a-cause"),
+    ("resending delays a scheduled event", DUE_AFTER_A_RESTART + ["journal 17.1 stored p.1:2 8000-2"], ""),
+    ("it had ended", DUE_AFTER_A_RESTART + ["journal 17.1 stored p.1:2 5600-2"], "scheduled-once"),
     ("a job is skipped although its follow-up is lost", SKIPPED_INPUT, "chain-delivery"),
     ("it runs again instead", SKIPPED_INPUT + REDELIVERED, ""),
     ("a successor repeats a resent event", HANDED_OVER + closed("c.1", 7), "checkpoint-duplicates"),
