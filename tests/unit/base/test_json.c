@@ -357,6 +357,37 @@ START_TEST(base64_refused)
 }
 END_TEST
 
+/* Whatever is accepted is what the writer makes of the result. */
+START_TEST(base64_takes_only_its_alphabet_at_each_place)
+{
+    static const struct {
+        char text[9];
+        int accepted[8]; /* of the 256 bytes, at each place */
+    } rows[] = {{"AAAAAAAA", {64, 64, 64, 64, 64, 64, 64, 65}},
+                {"AAAAAAA=", {64, 64, 64, 64, 64, 64, 17, 65}},
+                {"AAAAAA==", {64, 64, 64, 64, 64, 4, 17, 1}}};
+    for (size_t row = 0; row < EVB_COUNT(rows); row++) {
+        for (size_t place = 0; place < 8; place++) {
+            int accepted = 0;
+            for (int byte = 0; byte < 256; byte++) {
+                char given[8], text[8];
+                memcpy(given, rows[row].text, 8);
+                given[place] = (char)byte;
+                ptrdiff_t length = evb_base64_read(memcpy(text, given, 8), 8);
+                if (length < 0)
+                    continue;
+                struct evb_buf out;
+                evb_buf_init(&out);
+                evb_base64_write(&out, text, (size_t)length);
+                accepted += out.length == 8 && !memcmp(out.data, given, 8) ? 1 : 1000;
+                evb_buf_fini(&out);
+            }
+            ck_assert_int_eq(accepted, rows[row].accepted[place]);
+        }
+    }
+}
+END_TEST
+
 START_TEST(base64_all_bytes)
 {
     unsigned char bytes[256];
@@ -588,6 +619,7 @@ int main(void)
     tcase_add_loop_test(tests, base64_vectors, 0, (int)EVB_COUNT(vectors));
     tcase_add_test(tests, base64_refused);
     tcase_add_test(tests, base64_all_bytes);
+    tcase_add_test(tests, base64_takes_only_its_alphabet_at_each_place);
 
     tests = tcase_create("jansson");
     dice_state = 88172645463325252u;
