@@ -49,6 +49,23 @@ static void put_character(FILE *out, const unsigned char *text, size_t size)
         fwrite(text, 1, size, out);
 }
 
+/* The length of the characters at the start of the text that need no escape. */
+static size_t safe_length(const unsigned char *text, size_t length)
+{
+    size_t safe = 0;
+    while (safe < length) {
+        if (text[safe] >= ' ' && text[safe] < 0x7f) {
+            safe++;
+            continue;
+        }
+        size_t size = wide(text + safe, length - safe);
+        if (size == 0 || bidi_control(text + safe, size))
+            break;
+        safe += size;
+    }
+    return safe;
+}
+
 /* Control characters could drive the reader's terminal, and a line end would look like another
  * event. In JSON they can stand only between tokens. */
 static void put_safe(FILE *out, const char *text, size_t length, bool json)
@@ -57,10 +74,12 @@ static void put_safe(FILE *out, const char *text, size_t length, bool json)
     size_t size;
     for (size_t i = 0; i < length; i += size) {
         unsigned char byte = bytes[i];
-        bool plain = byte >= ' ' && byte < 0x7f;
-        size = byte < 0x80 ? 0 : wide(bytes + i, length - i);
-        if (size > 0 || plain)
-            put_character(out, bytes + i, size > 0 ? size : 1);
+        size_t safe = safe_length(bytes + i, length - i);
+        size = safe > 0 ? safe : wide(bytes + i, length - i);
+        if (safe > 0)
+            fwrite(bytes + i, 1, safe, out);
+        else if (size > 0)
+            put_character(out, bytes + i, size);
         else if (json && (byte == '\n' || byte == '\r' || byte == '\t'))
             putc(' ', out);
         else
