@@ -397,7 +397,8 @@ static void renew(struct evb_group *group)
     int64_t idle_ms = 2 * (all->wire.beat_ms + evb_redis_settings(all->redis)->ping_timeout_ms);
     evb_group_renew_all(group);
     evb_finished_renew(group);
-    if (evb_scan_allows_reading(group))
+    /* On a slow link the scans overlap, and closing waits until no reply is pending. */
+    if (evb_scan_allows_reading(group) && all->phase < EVB_GROUPS_SETTLING)
         evb_scan_start(group, idle_ms > all->reclaim_ms / 3 ? idle_ms : all->reclaim_ms / 3);
 }
 
