@@ -127,6 +127,15 @@ static bool lacks_replicas(const struct evbus *bus, char reason[EVB_REASON_TEXT]
     return false;
 }
 
+static void check_eviction(const struct evbus *bus, char reason[EVB_REASON_TEXT])
+{
+    EVB_PARTITIONS(bus, part)
+        if (atomic_load(&part->redis.grouped.may_lose_jobs))
+            snprintf(reason, EVB_REASON_TEXT,
+                     "Redis has evicted keys, and its maxmemory-policy lets it evict the jobs of "
+                     "groups: set it to noeviction");
+}
+
 const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT])
 {
     int mode = atomic_load(&bus->mode);
@@ -146,6 +155,8 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
     } else if (evb_spool_fault(bus->spool, reason) == 0) {
         snprintf(reason, EVB_REASON_TEXT, "%s", of_sub);
     }
+    if (!reason[0])
+        check_eviction(bus, reason);
     if (!reason[0])
         return "healthy";
     return evbus_ready(bus) ? "degraded" : "unhealthy";

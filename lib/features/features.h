@@ -22,6 +22,7 @@
     ROW(later)                                                                                     \
     ROW(dead)                                                                                      \
     ROW(admin)                                                                                     \
+    ROW(admin_groups)                                                                              \
     ROW(admin_holds)                                                                               \
     ROW(queue_answer)                                                                              \
     ROW(queue_log)                                                                                 \

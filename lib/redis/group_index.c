@@ -19,7 +19,8 @@ enum { PATTERNS_MOST = 256, PATTERN_KEYS = 3 }; /* see feed.lua */
 enum { RETURN_MS = 15000 };                     /* for running members to recreate a lost group */
 enum { COPIES_BYTES_MOST = 64 << 10 };
 enum { ENDED_MS = 3600000 };        /* see forget.lua */
-enum { MEASURE_EVERY_MS = 600000 }; /* the backlogs of groups without members */
+enum { MEASURE_EVERY_MS = 600000 }; /* the backlogs of groups without members, without maxmemory */
+enum { ABANDONED_BYTES = 1 << 30 }; /* which they may share there */
 
 static const char patterns_field[] = "(patterns)", scheduled_field[] = "(scheduled)";
 static const char seen_field[] = "(seen)"; /* see downtime.lua */
@@ -356,7 +357,7 @@ static void take_group_field(struct evb_group_types *types, const char *field, c
         types->soonest_ms = evb_min(types->soonest_ms, number + ENDED_MS);
     else if (group_in_field(field, "(ttl) ") && lead)
         types->lead_ms = evb_max(types->lead_ms, (int64_t)(uint32_t)strtoul(lead + 1, NULL, 10));
-    else if (copy && strstr(value, " paced") && types->copies.length < COPIES_BYTES_MOST)
+    else if (copy && types->copies.length < COPIES_BYTES_MOST)
         evb_buf_add(&types->copies, copy, strlen(copy) + 1);
 }
 
@@ -756,7 +757,8 @@ static void on_forgotten(const struct evb_reply *reply, void *user)
                                                      reply->item[i + 2]->integer,
                                                      grouped->measuring},
                             grouped->hooks.user);
-    evb_grouped_read(grouped);
+    if (reply->count || !grouped->measuring || grouped->is_routine)
+        evb_grouped_read(grouped);
 }
 
 static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, bool only_seen,
@@ -780,10 +782,10 @@ static bool forget(struct evb_grouped *grouped, const struct evb_reply *due, boo
               only_seen ? "1" : "0");
     if (grouped->measuring) {
         const struct evb_retention *retention = &grouped->stream->retention;
-        evb_words_printf(&args.values, "%s%lld",
-                         evb_retention_is_default(retention, EVB_LIMIT_BYTES) ? "+" : "",
-                         (long long)retention->limit[EVB_LIMIT_BYTES]);
-        EVB_WORDS(&args.values, EVB_NUMBER(grouped->measured));
+        EVB_WORDS(&args.values,
+                  EVB_NUMBER(evb_max(retention->limit[EVB_LIMIT_BYTES], ABANDONED_BYTES)),
+                  EVB_NUMBER(grouped->measured), grouped->is_routine ? "1" : "0",
+                  EVB_NUMBER(retention->partitions));
     }
     return evb_asks_run(grouped->asks, EVB_SCRIPT_FORGET, &args, fn, grouped);
 }
@@ -803,7 +805,7 @@ static void on_due(const struct evb_reply *reply, void *user)
     }
     if (reply->count)
         grouped->forgetting = forget(grouped, reply, false, on_forgotten);
-    else
+    else if (!grouped->measuring || grouped->is_routine)
         evb_grouped_read(grouped);
 }
 
@@ -817,8 +819,14 @@ static void on_seen(const struct evb_reply *reply, void *user)
 /* A guest does not know the services' limit. */
 static bool should_measure(const struct evb_grouped *grouped, int64_t now_ms)
 {
-    return now_ms - LATE_MS + grouped->types.lead_ms >= grouped->types.soonest_ms &&
-           evb_clock_mono_ms() >= grouped->measure_at_ms && grouped->stream->retention.is_service;
+    int64_t lead_ms = grouped->types.lead_ms;
+    return lead_ms && now_ms - LATE_MS + lead_ms >= grouped->types.soonest_ms &&
+           grouped->stream->retention.is_service;
+}
+
+bool evb_grouped_may_free_memory(const struct evb_grouped *grouped)
+{
+    return grouped->types.copies.length > 0 || should_measure(grouped, evb_clock_us() / 1000);
 }
 
 void evb_grouped_beat(struct evb_grouped *grouped, int64_t interval_ms)
@@ -839,7 +847,8 @@ void evb_grouped_beat(struct evb_grouped *grouped, int64_t interval_ms)
         return;
     bool has_expired = now_ms - LATE_MS >= types->soonest_ms;
     grouped->measuring = !has_expired && should_measure(grouped, now_ms);
-    if (grouped->measuring)
+    grouped->is_routine = grouped->measuring && evb_clock_mono_ms() >= grouped->measure_at_ms;
+    if (grouped->is_routine)
         grouped->measure_at_ms = evb_clock_mono_ms() + MEASURE_EVERY_MS;
     if (has_expired || grouped->measuring) {
         grouped->forgetting = forget(grouped, NULL, false, on_due);

@@ -15,7 +15,7 @@
 struct evb_lost_group { /* borrowed texts; it was removed for lack of members */
     const char *channel, *name;
     int64_t entries; /* lost with it; -1: Redis had already deleted them */
-    bool is_early;   /* before group.ttl, because its backlog exceeded the history's size limit */
+    bool is_early;   /* before group.ttl, because there was no room for its backlog */
 };
 
 struct evb_grouped_hooks {
@@ -32,12 +32,12 @@ struct evb_group_types {
     bool all;           /* there are too many to know: each type may have some */
     bool scheduled;     /* the registry says that scheduled events wait (schedule_store.lua) */
     int64_t soonest_ms; /* Unix time: when the first group or record of one is over; INT64_MAX */
-    int64_t lead_ms;    /* how much earlier a group with a large backlog can be over */
+    int64_t lead_ms;    /* how much earlier a group can be over if memory is short */
     int64_t seen_ms;    /* Unix time: when a bus was last recorded as connected; 0: never */
     int64_t begun_ms;   /* Unix time: the earliest start that a group has recorded; 0: none */
     struct evb_pattern_group *patterns; /* owned: the rows of the list of pattern groups */
     size_t pattern_count;
-    struct evb_buf copies; /* "GROUP:CHANNEL" and a NUL for each paced copy (backfill.lua) */
+    struct evb_buf copies; /* "GROUP:CHANNEL" and a NUL for each unfinished copy (backfill.lua) */
     char list_digest[EVB_SHA1_TEXT]; /* of those rows */
 };
 
@@ -60,13 +60,15 @@ struct evb_grouped {
     bool reading, anew;          /* a page is asked; once more after it */
     bool deaf;                   /* the channel is refused: each heartbeat reads */
     bool forgetting, refilling;
-    bool measuring;         /* `forgetting` is about large backlogs */
-    int64_t measure_at_ms;  /* monotonic: the next search for those */
+    bool measuring;         /* `forgetting` is about backlogs that do not fit */
+    bool is_routine;        /* that search also covers a server without maxmemory */
+    int64_t measure_at_ms;  /* monotonic: the next routine search */
     int64_t measured;       /* groups that this search has passed */
     bool patterns_denied;   /* the user may not access their keys: other buses serve them */
     uint64_t patterns_call; /* the last command for events that declared such keys */
 
     /* read by any thread */
+    atomic_bool may_lose_jobs; /* a member has found that Redis evicts any key (eviction.lua) */
     atomic_bool
         has_unsharded; /* a sharded bus has found groups that were created without sharding */
 };
@@ -97,6 +99,8 @@ bool evb_grouped_is_denied(struct evb_grouped *grouped, const struct evb_reply *
 /* With each heartbeat: reads where nobody tells, refills pattern groups, removes groups that have
  * no members, and records that a bus is connected. */
 void evb_grouped_beat(struct evb_grouped *grouped, int64_t interval_ms);
+/* Whether a heartbeat can free memory: by continuing a copy, or by removing an abandoned group. */
+bool evb_grouped_may_free_memory(const struct evb_grouped *grouped);
 /* The outbox's question: how many groups does the event's type have, as far as is known? 1 where
  * there may be some. */
 size_t evb_grouped_count(const struct evb_item *item, void *grouped);

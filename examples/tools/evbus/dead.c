@@ -1,6 +1,8 @@
 /* dead.c - evbus dead: finds dead letters, shows one, puts events back into work or drops them. Main
  * thread. */
 #include "cli.h"
+#include "fields.h"
+#include "groups.h"
 #include "print.h"
 #include "progress.h"
 #include "search.h"
@@ -209,7 +211,8 @@ static int show(struct cli *cli, struct dead *dead, const char *id)
 struct tally {
     bool back;
     int done, before, failed, status;
-    int omitted; /* letters that are too large to be read */
+    int omitted;    /* letters that are too large to be read */
+    json_t *groups; /* owned: its keys are "TYPE GROUP" for the groups that got jobs */
 };
 
 /* A later slice counts some of the first one's again. */
@@ -238,6 +241,34 @@ static void print_result(const struct cli *cli, const evbus_event *letter, const
     putchar('\n');
 }
 
+static void note_group(struct tally *tally, const evbus_event *letter)
+{
+    char key[2 * TYPE_ROOM], type[TYPE_ROOM];
+    const char *pattern = evbus_event_attr(letter, "dead.pattern");
+    snprintf(key, sizeof key, "%s %s", pattern ? pattern : type_of(letter, type),
+             note_of(letter, "dead.group"));
+    json_object_set_new(tally->groups, key, json_true());
+}
+
+/* The retries have succeeded, so a failure of this check is not reported. */
+static void advise_on_members(const struct dead *dead, const json_t *retried)
+{
+    char *text = evbus_groups_json(dead->bus, NULL, (int)dead->wait_ms);
+    json_t *groups = text ? json_loads(text, 0, NULL) : NULL;
+    evbus_string_free(text);
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        const json_t *group = json_array_get(groups, i);
+        const char *type = field_text(group, "type", "-"), *name = field_text(group, "group", "-");
+        char key[2 * TYPE_ROOM];
+        snprintf(key, sizeof key, "%s %s", type, name);
+        if (json_object_get(retried, key) && !groups_has_member(group))
+            cli_note(dead->cli,
+                     "%s: the group %s has no member, so the retried jobs wait: start a worker",
+                     type, name);
+    }
+    json_decref(groups);
+}
+
 static void settle(const struct cli *cli, const struct dead *dead, const evbus_event *letter,
                    struct tally *tally)
 {
@@ -250,6 +281,8 @@ static void settle(const struct cli *cli, const struct dead *dead, const evbus_e
         return;
     }
     *(rc ? &tally->done : &tally->before) += 1;
+    if (rc && tally->back)
+        note_group(tally, letter);
     const char *action = tally->back ? "retried" : "dropped";
     print_result(cli, letter, rc ? action : "settled before");
 }
@@ -344,11 +377,14 @@ static void settle_one(const struct cli *cli, const struct dead *dead, const cha
 
 static int settle_words(struct cli *cli, struct dead *dead, bool back)
 {
-    struct tally tally = {.back = back};
+    struct tally tally = {.back = back, .groups = json_object()};
     if (dead->all)
         settle_all(cli, dead, &tally);
     for (int i = 1; !dead->all && i < cli->count; i++)
         settle_one(cli, dead, cli->words[i], &tally);
+    if (json_object_size(tally.groups) > 0)
+        advise_on_members(dead, tally.groups);
+    json_decref(tally.groups);
     return tally.status;
 }
 

@@ -12,6 +12,7 @@
 #include <string.h>
 
 enum { FLAG_YES = CLI_OWN };
+enum { KEPT_BYTES_NOTED = 1000000 };
 enum { CONNECT_MS = 5000, LIST_MS = 60000, HOLDER_MS = 15000, NAMES_MS = 500 };
 
 struct durables {
@@ -61,6 +62,12 @@ static void advise(const struct cli *cli, const json_t *rows, bool leaders)
     for (size_t i = 0; i < json_array_size(rows); i++) {
         const json_t *row = json_array_get(rows, i);
         move_advise(cli, row);
+        if (field_number(row, "kept_bytes") >= KEPT_BYTES_NOTED)
+            cli_note(cli,
+                     "%s has no holder, and keeps about %.0f MB of the history: start it, or run "
+                     "evbus %s delete %s",
+                     field_text(row, "name", "-"), (double)field_number(row, "kept_bytes") / 1e6,
+                     leaders ? "leaders" : "durables", field_text(row, "name", "-"));
         if (field_is_true(row, "trimmed"))
             cli_note(cli, "%s: the history was trimmed past its checkpoint, so it may miss events",
                      field_text(row, "name", "-"));

@@ -111,6 +111,19 @@ static void advise(const struct cli *cli, json_t *groups)
         cli_note(cli, "evbus dead list prints the dead letters");
 }
 
+/* A dead member is listed while it has jobs. */
+bool groups_has_member(const json_t *group)
+{
+    enum { SILENT_MS = 60000 };
+    const json_t *members = json_object_get(group, "members");
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        if (!field_number(member, "in_hand") || field_number(member, "silent_ms") < SILENT_MS)
+            return true;
+    }
+    return false;
+}
+
 /* A single word that matches no group may be a subcommand, mistyped or without its arguments. */
 static int report_no_groups(const struct cli *cli)
 {

@@ -8,6 +8,7 @@
  *            that to a background call, and uses the keys that the last one found
  *   HOLDERS  reads each key
  *   LAGS     reads the first history entry after each checkpoint
+ *   KEPT     measures the history after each checkpoint that has no holder
  *   TYPES    reads the latest position of each type. A checkpoint also lags behind events of other
  *            types, which is no lag if none of its own follows it
  */
@@ -41,12 +42,13 @@ struct row {                    /* one checkpoint; a leader has one for each sub
     bool placed, trimmed;
     bool in_doubt;    /* entries follow `at`, but none is known to match the pattern */
     bool types_known; /* the index of types has one of those entries */
-    int64_t lag_events, lag_ms;
+    int64_t lag_events, lag_ms, kept_bytes;
+    uint64_t next_number; /* of the first entry after `at` */
     char name[];
 };
 
 enum mode { COMPLETE, QUICK, BACKGROUND };
-enum stage { INDEX, KEYS, HOLDERS, LAGS, TYPES, DONE };
+enum stage { INDEX, KEYS, HOLDERS, LAGS, KEPT, TYPES, DONE };
 
 struct durables {
     struct evb_admin base;
@@ -292,10 +294,33 @@ static int take_lag(struct durables *all, const struct evb_reply *reply)
     row->trimmed = is_trimmed(row, reply->item[EVB_PAGE_EPOCH]->text, entry ? first.n : last.n + 1);
     if (!entry)
         return 0;
+    row->next_number = first.n;
     row->lag_events = last.n > first.n ? (int64_t)(last.n - first.n + 1) : 1;
     row->lag_ms =
         row->now_ms > 0 && (uint64_t)row->now_ms > first.ms ? row->now_ms - (int64_t)first.ms : 0;
     row->in_doubt = row->pattern[0] && !row->trimmed;
+    return 0;
+}
+
+/* ---- KEPT ---- */
+
+static bool ask_kept(struct durables *all)
+{
+    struct evb_redis *redis = &all->base.part->redis;
+    const struct row *row = all->rows.row[all->asked++];
+    struct evb_args args = {0};
+    EVB_WORDS(&args.keys, evb_redis_key(redis, EVB_KEY_STREAM),
+              evb_redis_key(redis, EVB_KEY_STATE));
+    EVB_WORDS(&args.values, EVB_NUMBER((int64_t)(row->next_number - 1)));
+    return evb_redis_run(redis, EVB_SCRIPT_REST, &args, evb_admin_reply, &all->base);
+}
+
+static int take_kept(struct durables *all, const struct evb_reply *reply)
+{
+    struct row *row = all->rows.row[all->next++];
+    if (!evb_reply_fits(reply, ":"))
+        return evb_admin_malformed("durable subscriptions");
+    row->kept_bytes = reply->integer;
     return 0;
 }
 
@@ -378,6 +403,8 @@ static void write_row(struct evb_buf *out, const void *memory)
     evb_json_integer(out, "lag_events", only_others ? 0 : row->lag_events);
     evb_json_integer(out, "lag_ms", only_others ? 0 : row->lag_ms);
     evb_json_bool(out, "trimmed", row->trimmed);
+    if (row->kept_bytes > 0)
+        evb_json_integer(out, "kept_bytes", row->kept_bytes);
     if (row->crashes > 1)
         evb_json_integer(out, "crashes", row->crashes);
     if (strcmp(row->kind, "leader") == 0)
@@ -398,18 +425,24 @@ static const struct {
     bool by_row; /* else it follows a cursor */
     bool (*ask)(struct durables *all);
     int (*take)(struct durables *all, const struct evb_reply *reply);
-} stages[] = {[INDEX] = {false, ask_index, take_index},
-              [KEYS] = {false, ask_keys, take_keys},
-              [HOLDERS] = {true, ask_holder, take_holder},
-              [LAGS] = {true, ask_lag, take_lag},
-              [TYPES] = {false, ask_types, take_types}};
+} stages[] = {
+    [INDEX] = {false, ask_index, take_index},    [KEYS] = {false, ask_keys, take_keys},
+    [HOLDERS] = {true, ask_holder, take_holder}, [LAGS] = {true, ask_lag, take_lag},
+    [KEPT] = {true, ask_kept, take_kept},        [TYPES] = {false, ask_types, take_types}};
+
+static bool is_wanted(enum stage stage, const struct row *row)
+{
+    if (stage == KEPT)
+        return !row->holder[0] && row->lag_events > 0;
+    return stage == HOLDERS ? !row->read : row->placed;
+}
 
 /* Moves *at to the next row that this stage reads in this partition. False: there is none. */
 static bool find_row(const struct durables *all, size_t *at)
 {
     for (; *at < all->rows.count; ++*at) {
         const struct row *row = all->rows.row[*at];
-        if (row->part == all->base.part && (all->stage == HOLDERS ? !row->read : row->placed))
+        if (row->part == all->base.part && is_wanted(all->stage, row))
             return true;
     }
     return false;

@@ -1,7 +1,9 @@
 /* admin_groups.c - reports the statistics of all groups, or of those whose type matches a pattern.
  * In each partition it reads the registry of groups, queries the groups in a pipeline, and counts
- * the dead letters. Loop only, except the functions of evbus.h. */
+ * the dead letters. While Redis is full, a brief run finds the largest group without members for the
+ * log. Loop only, except the functions of evbus.h. */
 #include "base/alloc.h"
+#include "base/clock.h"
 #include "base/err.h"
 #include "base/json_write.h"
 #include "event/match.h"
@@ -12,11 +14,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+enum { SEARCH_AGAIN_MS = 60000, WARN_AGAIN_MS = 600000 };
+#define BRIEF_ENTRIES "8"
+
 struct row {
     int64_t waiting, in_hand, again, retrying, oldest_ms, lost_at_ms, dead, dead_dropped, limit;
-    int64_t uncopied;
+    int64_t uncopied, bytes;
     char copy[2 * EVB_POSITION_TEXT]; /* begins with the range of a paced copy; "": none */
     bool paused;
+    bool has_member;        /* that is alive */
     struct evb_buf members; /* owned: a JSON array; empty until the group is read */
     bool exists;            /* in the registry */
     const char *group;      /* follows `type` and its NUL */
@@ -29,6 +35,7 @@ struct groups {
     struct evb_admin base;
     char *pattern; /* owned; NULL: all types */
     struct evb_partition *last;
+    bool is_brief; /* its only result is a warning */
     enum stage stage;
     char cursor[EVB_POSITION_TEXT + 40]; /* of count_letters.lua */
     struct evb_group_scan registry;
@@ -109,12 +116,36 @@ static void write_row(struct evb_buf *out, const void *memory)
     evb_json_integer(out, "limit", row->limit);
     evb_json_bool(out, "copying", row->copy[0] != '\0');
     evb_json_integer(out, "uncopied", row->uncopied);
+    evb_json_integer(out, "bytes", row->bytes);
     evb_json_raw(out, "members", row->members.length ? row->members.data : "[]");
     evb_buf_char(out, '}');
 }
 
+/* Returns 1 if there is such a group. */
+static int warn_of_largest(const struct groups *all)
+{
+    const struct row *largest = nullptr;
+    for (size_t i = 0; i < all->rows.count; i++) {
+        const struct row *row = all->rows.row[i];
+        if (!row->has_member && row->bytes > (largest ? largest->bytes : 0))
+            largest = row;
+    }
+    if (!largest)
+        return 0;
+    evb_log(&all->base.op.bus->log, EVB_LOG_STATE,
+            "redis: the largest group without members is %s, with %lld jobs (about %.1f MB): start "
+            "a worker, or discard them with `evbus groups delete '%s' %s`",
+            largest->group, (long long)(largest->waiting + largest->in_hand),
+            (double)largest->bytes / 1e6, largest->type, largest->group);
+    return 1;
+}
+
 static void end(struct groups *all)
 {
+    if (all->is_brief) {
+        evb_admin_end(&all->base, warn_of_largest(all));
+        return;
+    }
     struct evb_buf out = {0};
     evb_rows_write(&all->rows, &out, NULL, by_name, write_row);
     evb_admin_end_text(&all->base, &out);
@@ -165,7 +196,9 @@ static bool ask_group(struct groups *all)
     if (evb_pattern_check(row->type, strlen(row->type)) != EVB_PATTERN_EXACT)
         evb_grouped_add_key(groups, &args.keys, "line", row->group, part->prefix, row->type);
     EVB_WORDS(&args.values, EVB_NUMBER(evb_admin_silence_ms(&all->base)));
-    if (row->copy[0]) {
+    if (all->is_brief) {
+        EVB_WORDS(&args.values, "", BRIEF_ENTRIES);
+    } else if (row->copy[0]) {
         EVB_WORDS(&args.keys, evb_redis_key(&part->redis, EVB_KEY_STATE),
                   evb_redis_key(&part->redis, EVB_KEY_STREAM));
         EVB_WORDS(&args.values, row->copy);
@@ -173,7 +206,7 @@ static bool ask_group(struct groups *all)
     return evb_redis_run(&part->redis, EVB_SCRIPT_GROUP, &args, evb_admin_reply, &all->base);
 }
 
-/* {waiting, in flight, redelivered, retrying, age, uncopied, member, its entries, idle ms, ...} */
+/* {waiting, in flight, redelivered, retrying, age, uncopied, bytes, member, its entries, idle ms, ...} */
 static bool take_group(struct groups *all, const struct evb_reply *reply)
 {
     struct row *row = all->rows.row[all->looked++];
@@ -183,8 +216,10 @@ static bool take_group(struct groups *all, const struct evb_reply *reply)
     row->retrying = reply->item[3]->integer;
     row->oldest_ms = reply->item[4]->integer;
     row->uncopied = reply->item[5]->integer;
+    row->bytes = reply->item[6]->integer;
     evb_json_begin(&row->members, NULL, '[');
-    for (size_t i = 6; i < reply->count; i += 3) {
+    for (size_t i = 7; i < reply->count; i += 3) {
+        row->has_member |= reply->item[i + 2]->integer < evb_admin_silence_ms(&all->base);
         evb_json_begin(&row->members, NULL, '{');
         evb_json_bytes(&row->members, "name", reply->item[i]->text, reply->item[i]->length);
         evb_json_integer(&row->members, "in_hand", reply->item[i + 1]->integer);
@@ -193,6 +228,13 @@ static bool take_group(struct groups *all, const struct evb_reply *reply)
     }
     evb_buf_char(&row->members, ']');
     return !row->members.failed;
+}
+
+static void end_partition(struct groups *all)
+{
+    all->looked = all->rows.count; /* groups with nothing but dead letters */
+    all->stage = REGISTRY;
+    all->base.part++;
 }
 
 static bool ask_letters(struct groups *all)
@@ -219,11 +261,8 @@ static bool take_letters(struct groups *all, const struct evb_reply *reply)
         }
     }
     snprintf(all->cursor, sizeof all->cursor, "%s", reply->item[0]->text);
-    if (reply->item[0]->length)
-        return true;
-    all->looked = all->rows.count; /* groups with nothing but dead letters */
-    all->stage = REGISTRY;
-    all->base.part++;
+    if (reply->item[0]->length == 0)
+        end_partition(all);
     return true;
 }
 
@@ -232,7 +271,7 @@ static const struct {
     const char *shape;
     bool (*take)(struct groups *all, const struct evb_reply *reply); /* false: no memory */
 } stages[] = {[REGISTRY] = {ask_registry, EVB_GROUP_SCAN_SHAPE, take_registry},
-              [GROUPS] = {ask_group, "[::::::*$::]", take_group},
+              [GROUPS] = {ask_group, "[:::::::*$::]", take_group},
               [LETTERS] = {ask_letters, "[$*[$$::]]", take_letters}};
 
 static void take(struct evb_admin *base, const struct evb_reply *reply)
@@ -251,6 +290,8 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
     }
     if (all->stage == GROUPS && all->looked == all->rows.count)
         all->stage = LETTERS;
+    if (all->stage == LETTERS && all->is_brief)
+        end_partition(all);
     if (base->part > all->last) {
         base->part = all->last;
         end(all);
@@ -304,3 +345,30 @@ char *evbus_groups_json(evbus *bus, const char *pattern, int timeout_ms)
 {
     return evb_admin_wait_text(groups_new(bus, pattern), __func__, timeout_ms);
 }
+
+/* ---- a full Redis; loop only ---- */
+
+static void on_searched(int result, void *user)
+{
+    int64_t *next_ms = user;
+    *next_ms = evb_clock_mono_ms() + (result == 0 ? SEARCH_AGAIN_MS : WARN_AGAIN_MS);
+}
+
+static void on_heartbeat(struct evbus *bus)
+{
+    int64_t *next_ms = bus->part[EVB_PART_admin_groups];
+    bool may_help = false;
+    EVB_PARTITIONS(bus, part)
+        may_help |= atomic_load(&evb_redis_stream(&part->redis)->full) &&
+                    evb_redis_groups(&part->redis)->types.map.count > 0;
+    if (!may_help || evb_clock_mono_ms() < *next_ms || !evb_bus_is_open(bus))
+        return;
+    struct evb_admin *call = groups_new(bus, nullptr);
+    if (call)
+        groups_of(call)->is_brief = true;
+    if (evb_admin_post(call, __func__, on_searched, next_ms) == 0)
+        *next_ms = INT64_MAX;
+}
+
+const struct evb_feature evb_feature_admin_groups = {.state = sizeof(int64_t),
+                                                     .heartbeat = on_heartbeat};

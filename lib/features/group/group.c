@@ -420,6 +420,8 @@ void evb_group_on_left(const struct evb_reply *reply, void *user)
     else
         group->presence =
             all->phase != EVB_GROUPS_RUNNING ? EVB_CONSUMER_LEFT : EVB_CONSUMER_PRESENT;
+    if (evb_list_empty(&all->list))
+        atomic_store(&evb_redis_groups(all->redis)->may_lose_jobs, false);
     if (reply)
         evb_group_go(all); /* a member may have joined meanwhile */
     evb_group_arm(all);
@@ -647,6 +649,7 @@ static void progress(struct evbus *bus)
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     (void)away_us;
+    evb_group_rescue(part);
     struct evb_groups *all = groups_of(part);
     if (!all)
         return;
@@ -849,14 +852,14 @@ static void on_gone(const struct evb_lost_group *group, void *user)
     int64_t now_ms = evb_clock_us() / 1000;
     if (strncmp(type, part->prefix, part->prefix_length) == 0)
         type += part->prefix_length;
-    const char *how_long =
-        group->is_early ? "a day, with a backlog above the history's size limit," : "group.ttl";
+    const char *how_long = group->is_early ? "a day" : "group.ttl";
     evb_log(&bus->log, EVBUS_LOG_INFO, "the group %.64s of %.255s has had no member for %s",
-            group->name, type, group->is_early ? "a day" : "group.ttl");
+            group->name, type, how_long);
     if (group->entries == 0)
         return;
     snprintf(reason, sizeof reason, "the group %.64s had no member for %s and was removed%s",
-             group->name, how_long, group->is_early ? "; set group.ttl to keep it" : "");
+             group->name, how_long,
+             group->is_early ? " to free memory; set group.ttl to keep it" : "");
     evb_recover_gap(bus,
                     &(struct evb_gap){EVB_LOSS_GROUP, reason, 0, now_ms, group->entries, type});
 }
@@ -866,6 +869,7 @@ static int open_groups(struct evbus *bus)
     EVB_PARTITIONS(bus, part) {
         evb_group_part_of(part)->bus = bus;
         evb_group_part_of(part)->send.run = send_all;
+        evb_group_part_of(part)->copies.next = evb_group_copy_next;
     }
     bus->hooks.gone = on_gone;
     return 0;

@@ -20,6 +20,7 @@ enum { EVB_BACKFILL_FINISHED, EVB_BACKFILL_OUT_OF_BUDGET, EVB_BACKFILL_FILLED };
 /* Adds the four arguments that pace a copy. */
 void evb_backfill_add_limits(const struct evb_retention *retention, struct evb_args *args);
 /* `gap` is that of backfill.lua, or "". */
-void evb_backfill_report_gap(struct evbus *bus, const char *type, const char *gap);
+void evb_backfill_report_gap(struct evbus *bus, const char *group, const char *type,
+                             const char *gap);
 
 #endif

@@ -82,7 +82,7 @@ static void report_drops(struct evbus *bus, int64_t dropped, int64_t expired, bo
     if (all->dropped)
         evb_log(&bus->log, EVB_LOG_TALLY,
                 "the dead-letter store is full, so its %" PRId64 " oldest letters were dropped: "
-                "retry or drop dead letters, or raise group.dead.max.bytes",
+                "retry or drop dead letters, or raise group.dead.max.bytes or maxmemory",
                 all->dropped);
     if (all->expired)
         evb_log(&bus->log, EVB_LOG_TALLY,
@@ -137,6 +137,7 @@ static void add_call(struct evb_args *args, struct evb_partition *part, struct c
     evb_stream_put_retention(evb_redis_stream(redis), &args->values, true);
     evb_item_add_words(call->item, false, evb_redis_system(redis)->member, &args->values.encoded);
     args->values.count += 2; /* evb_item_add_words() does not count them */
+    EVB_WORDS(&args->values, EVB_NUMBER(part->count));
 }
 
 static void on_buried(const struct evb_reply *reply, void *user);

@@ -149,8 +149,8 @@ struct evb_group_backfill { /* group_announce.c: join.lua copies events from the
     bool has_read;          /* this bus has read jobs since it last ran out of them */
     int64_t waiting;        /* jobs that members could take, as of the last reply */
     int64_t read;           /* jobs that this bus has read since the last call */
-    int64_t used;           /* retention_used() of pace.lua, as of the last round */
-    int calls;              /* in the current round */
+    int64_t used;           /* retention_used() of pace.lua, as of the last reply */
+    uint64_t turn;          /* its place in evb_copy_queue; 0: it does not wait */
 };
 
 struct evb_group_reading { /* group_read.c */
@@ -352,12 +352,24 @@ struct evb_groups { /* of a bus, in one partition */
     int64_t up_ms, down_ms; /* monotonic: the last connection, and disconnection (0: none) */
     int64_t outage_ms;      /* between those two */
     enum evb_groups_phase phase;
+    int64_t check_eviction_ms; /* monotonic: the next call of join.lua from then on does that */
+};
+
+/* A call that copies from the history keeps Redis busy for milliseconds, so they take turns. */
+struct evb_copy_queue {
+    void (*next)(struct evb_partition *part); /* sends the first waiting call, unless `is_busy` */
+    bool is_busy;                             /* a call that may copy is in flight */
+    uint64_t turns;                           /* the last place that was assigned */
+    uint64_t rescue_turn; /* the place of the next call of rescue.lua; 0: there is none */
+    size_t rescued;       /* copies that the current pass has visited */
+    bool needs_pass;      /* another pass follows */
 };
 
 struct evb_group_part { /* of a partition; loop only */
     struct evbus *bus;
     struct evb_groups *groups; /* owned; NULL: no subscription is a member of one there */
     struct evb_job send;       /* its function is set by group.c */
+    struct evb_copy_queue copies;
     bool send_posted;
     bool send_deferred; /* it has gone to the end of the queue once */
 };

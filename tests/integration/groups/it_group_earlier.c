@@ -10,26 +10,34 @@
 #include "harness/soon.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define SKIPPED "group g is new, and skips the jobs"
 #define HISTORY "evbus:history:{0}"
 
-enum { MANY = 1500 }; /* more than a group copies at once */
+enum { MANY = 1500, PADDING = 14000 }; /* together, more than a group copies at once */
 
 static const char *const patterns[] = {"job.a", "job.*"};
 
 static struct server *server;
 static evbus *producer, *worker;
 static struct recorder handled;
-static atomic_int gaps, is_held;
+static atomic_int gaps, named_gaps, is_held;
 static int total;
+
+static int note_gap(evbus_sub *, evbus_event *event, void *)
+{
+    named_gaps += strstr(evbus_event_data(event, NULL), "the group g has missed") != NULL;
+    gaps++;
+    return 0;
+}
 
 static evbus *open_bus(const char *setting, const char *value)
 {
     evbus *bus = server_bus(server, setting, value, NULL);
-    bus_subscribe(bus, "evbus.gap", NULL, handle_count, &gaps);
+    bus_subscribe(bus, "evbus.gap", NULL, note_gap, NULL);
     expect_connected(bus, SOON);
     return bus;
 }
@@ -48,10 +56,10 @@ static void tear_down(void)
     recorder_fini(&handled);
 }
 
-static void store_with(const char *type, int count, unsigned flags)
+static void store_with(const char *type, int count, int padding, unsigned flags)
 {
     for (int i = 0; i < count; i++) {
-        evbus_event *event = event_numbered(type, 0, ++total, 0);
+        evbus_event *event = event_numbered(type, 0, ++total, padding);
         must(evbus_publish_event(producer, event, flags) > 0);
         evbus_event_unref(event);
     }
@@ -60,7 +68,12 @@ static void store_with(const char *type, int count, unsigned flags)
 
 static void store(const char *type, int count)
 {
-    store_with(type, count, 0);
+    store_with(type, count, 0, 0);
+}
+
+static void store_many(void)
+{
+    store_with("job.a", MANY, PADDING, 0);
 }
 
 static void store_others(int count)
@@ -112,7 +125,7 @@ static void trim(int kept)
 
 START_TEST(earlier_jobs_run_before_live_ones)
 {
-    store("job.a", MANY);
+    store_many();
     store_others(10);
     is_held = 1;
     start_worker(patterns[_i], "group=g deliver=workers key=all size=4");
@@ -126,11 +139,11 @@ END_TEST
 
 START_TEST(unstored_job_reaches_a_group_that_is_copying)
 {
-    store("job.a", MANY);
+    store_many();
     is_held = 1;
     start_worker("job.a", "group=g deliver=workers key=all size=4");
     store("job.a", 1); /* so that the publisher knows the group */
-    store_with("job.a", 1, EVBUS_NO_HISTORY);
+    store_with("job.a", 1, 0, EVBUS_NO_HISTORY);
     finish_worker("job.a", total + 1);
 }
 END_TEST
@@ -138,7 +151,7 @@ END_TEST
 /* The job under a limit enters the group directly, so the copy must not include it. */
 START_TEST(direct_job_is_not_copied_again)
 {
-    store("job.a", MANY);
+    store_many();
     is_held = 1;
     start_worker("job.a", "group=g deliver=workers key=all size=4");
     must(evbus_group_limit(producer, "job.a", "g", 10 * MANY, suite_patience(SOON)) == 1);
@@ -167,25 +180,72 @@ START_TEST(short_history_is_no_gap)
 }
 END_TEST
 
-/* Only the jobs since the subscribe call are owed to the group. */
-START_TEST(trimming_during_the_copy_is_a_gap_only_for_live_jobs)
+/* In the second half, a heartbeat has had the chance to remove the type from the index. */
+START_TEST(trimmed_jobs_are_a_gap)
+{
+    store("job.a", 30);
+    store_others(10);
+    trim(10);
+    pass_milliseconds();
+    if (_i >= 2)
+        must_close(open_bus(NULL, NULL));
+    start_worker(patterns[_i % 2], "group=g");
+    expect_count(&named_gaps, 1, SOON);
+    gaps--;
+    finish_worker("job.a", 1);
+}
+END_TEST
+
+START_TEST(trimming_during_the_copy_is_a_gap)
 {
     enum { LIVE = 20 };
-    bool loses_live = _i >= 2;
-    store("job.a", MANY);
+    store_many();
     pass_milliseconds();
     is_held = 1;
-    start_worker(patterns[_i % 2], "group=g deliver=workers key=all size=4");
-    must(evbus_group_pause(producer, patterns[_i % 2], "g", suite_patience(SOON)) == 1);
+    start_worker(patterns[_i], "group=g deliver=workers key=all size=4");
+    must(evbus_group_pause(producer, patterns[_i], "g", suite_patience(SOON)) == 1);
     store("job.a", LIVE);
-    trim(loses_live ? LIVE - 1 : LIVE + 1);
-    must(evbus_group_resume(producer, patterns[_i % 2], "g", suite_patience(SOON)) == 1);
+    trim(LIVE + 1);
+    must(evbus_group_resume(producer, patterns[_i], "g", suite_patience(SOON)) == 1);
     is_held = 0;
     EXPECT_SOON(recorder_has(&handled, 0, total));
-    if (loses_live)
-        expect_count(&gaps, 1, SOON);
+    expect_count(&named_gaps, 1, SOON);
     must_close(worker);
-    ck_assert_int_eq(gaps, loses_live);
+}
+END_TEST
+
+START_TEST(small_look_back_does_not_wait_for_its_handler)
+{
+    store("job.a", 4 * MANY);
+    is_held = 1;
+    start_worker(patterns[_i], "group=g deliver=workers key=none size=4");
+    EXPECT_SOON(!report_has(producer, "\"copying\":true"));
+    trim(0);
+    finish_worker("job.a", total + 1);
+}
+END_TEST
+
+/* A read takes up to 16 entries. */
+START_TEST(new_groups_share_one_scan)
+{
+    enum { GROUPS = 12, OTHERS = 20000 };
+    char type[20];
+    for (int round = 0; round < 2; round++) {
+        for (int i = 0; i < GROUPS; i++) {
+            snprintf(type, sizeof type, "job.%d", i);
+            store(type, 1);
+        }
+        store_others(round ? 1 : OTHERS);
+    }
+    pass_milliseconds();
+    worker = open_bus(NULL, NULL);
+    for (int i = 0; i < GROUPS; i++) {
+        snprintf(type, sizeof type, "job.%d", i);
+        bus_subscribe(worker, type, "group=g", handle, &handled);
+    }
+    EXPECT_SOON(recorder_received(&handled) == total);
+    ck_assert_int_lt(server_calls(server, "xrange"), 3 * OTHERS / 16);
+    must_close(worker);
 }
 END_TEST
 
@@ -278,7 +338,10 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, direct_job_is_not_copied_again, 120);
     suite_add_loop(suite, NULL, other_types_are_not_read, 120, 2);
     suite_add_loop(suite, NULL, short_history_is_no_gap, 120, 2);
-    suite_add_loop(suite, NULL, trimming_during_the_copy_is_a_gap_only_for_live_jobs, 120, 4);
+    suite_add_loop(suite, NULL, trimmed_jobs_are_a_gap, 120, 4);
+    suite_add_loop(suite, NULL, trimming_during_the_copy_is_a_gap, 120, 2);
+    suite_add_loop(suite, NULL, small_look_back_does_not_wait_for_its_handler, 120, 2);
+    suite_add(suite, NULL, new_groups_share_one_scan, 120);
     suite_add_loop(suite, NULL, deleted_group_runs_only_later_jobs_and_the_remedy_works, 120, 2);
     suite_add(suite, NULL, guard_that_skips_nothing_is_silent, 120);
     suite_add_loop(suite, NULL, changed_pattern_reruns_nothing, 120, EVB_COUNT(changes));

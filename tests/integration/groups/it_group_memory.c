@@ -1,10 +1,13 @@
 /* it_group_memory.c - groups on a server with a small maxmemory, and the holds of their copies. */
+#include "base/list.h"
 #include "harness/bus.h"
+#include "harness/commandstats.h"
 #include "harness/must.h"
 #include "harness/soon.h"
 #include "harness/stream.h"
 #include "harness/suite.h"
 #include "harness/until.h"
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -84,12 +87,34 @@ static void set_end_of_group(const char *pattern, long long in_ms)
                      0);
 }
 
-static bool has_room(void)
+static long long used_memory(void)
 {
     char *info = server_text(server, "INFO memory");
     long long used = strtoll(strstr(info, "used_memory:") + strlen("used_memory:"), NULL, 10);
     free(info);
-    return used < MAXMEMORY / 16 * 13;
+    return used;
+}
+
+static bool has_room(void)
+{
+    return used_memory() < MAXMEMORY / 16 * 13;
+}
+
+/* Leaves this part of maxmemory free. */
+static void leave_free(double part)
+{
+    long long most = (long long)((double)used_memory() / (1 - part));
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory %lld", most), 0);
+}
+
+static void expect_jobs(const char *pattern, int mib)
+{
+    evbus *worker = open_bus(NULL, NULL);
+    must_subscribe(worker, pattern, "group=g", handle_count, &handled);
+    EXPECT_SOON(handled >= mib * EVENTS_PER_MIB || gaps > 0);
+    ck_assert_int_eq(gaps, 0);
+    EXPECT_SOON(!has_hold(pattern));
+    must_close(worker);
 }
 
 START_TEST(other_events_do_not_displace_uncopied_jobs)
@@ -103,12 +128,36 @@ START_TEST(other_events_do_not_displace_uncopied_jobs)
         EXPECT_SOON(has_room());
     }
     ck_assert(!has_refused_writes());
+    expect_jobs(patterns[_i], EARLIER + LIVE);
+}
+END_TEST
 
+/* No regular heartbeat comes in time. In the second half, the publisher cannot see maxmemory. */
+START_TEST(stopped_copy_outlasts_a_burst_and_stops_no_publisher)
+{
+    enum { EARLIER = 10, LIVE = 1 };
+    publish_mib("job.a", EARLIER);
+    create_group(patterns[_i % 2]);
+    ck_assert(has_hold(patterns[_i % 2]));
+    bus_end(producer);
+    if (_i >= 2)
+        ck_assert_int_eq(server_command(server, "ACL SETUSER default -info"), 0);
+    producer = server_bus(server, "redis.ping.interval", "1h", "log.stderr", "no", NULL);
+    publish_mib("job.a", LIVE);
+    publish_mib("other", 36);
+    expect_jobs(patterns[_i % 2], EARLIER + LIVE);
+}
+END_TEST
+
+START_TEST(copy_under_a_backlog_limit_is_not_protected)
+{
+    publish_mib("job.a", 10);
+    create_group("job.a");
+    must(evbus_group_limit(producer, "job.a", "g", 10, suite_patience(SOON)) == 1);
+    publish_mib("other", 36);
     evbus *worker = open_bus(NULL, NULL);
-    must_subscribe(worker, patterns[_i], "group=g", handle_count, &handled);
-    EXPECT_SOON(handled >= (EARLIER + LIVE) * EVENTS_PER_MIB || gaps > 0);
-    ck_assert_int_eq(gaps, 0);
-    EXPECT_SOON(!has_hold(patterns[_i]));
+    must_subscribe(worker, "job.a", "group=g", handle_count, &handled);
+    EXPECT_SOON(gaps > 0);
     must_close(worker);
 }
 END_TEST
@@ -116,7 +165,7 @@ END_TEST
 START_TEST(removed_group_holds_nothing)
 {
     const char *pattern = patterns[_i % 2];
-    publish_mib("job.a", 7);
+    publish_mib("job.a", 10);
     create_group(pattern);
     ck_assert(has_hold(pattern));
     if (_i < 2) {
@@ -131,20 +180,113 @@ START_TEST(removed_group_holds_nothing)
 }
 END_TEST
 
-/* The backlog of g is above a quarter of maxmemory, and that of the other group is below. */
-START_TEST(backlog_above_a_quarter_of_the_memory_lasts_a_day)
+static bool exists(const char *pattern)
+{
+    return server_command(server, "HEXISTS " REGISTRY " " PREFIX "%s", pattern) == 1;
+}
+
+/* Waits until the producer has had a heartbeat from start to end. */
+static void pass_heartbeat(void)
+{
+    for (int i = 0; i < 3; i++) {
+        long long pings = server_calls(server, "ping");
+        EXPECT_SOON(server_calls(server, "ping") > pings);
+    }
+}
+
+static void restart_producer(void)
+{
+    bus_end(producer);
+    producer = server_bus(server, "redis.ping.interval", "100ms", "log.stderr", "no", NULL);
+    bus_subscribe(producer, "evbus.gap", NULL, handle_count, &gaps);
+    expect_connected(producer, SOON);
+}
+
+static const struct {
+    const char *policy, *ttl;
+    long long absent_ms;
+    int mib, other_mib;
+    double free;
+    bool is_removed;
+} backlogs[] = {
+    {"noeviction", NULL, 2 * DAY_MS, 6, 0, 0.03, true},
+    {"noeviction", NULL, 2 * DAY_MS, 6, 0, 0.1, false},
+    {"noeviction", NULL, DAY_MS / 2, 6, 0, 0.03, false},
+    {"noeviction", NULL, 2 * DAY_MS, 2, 12, 0.03, false},
+    {"noeviction", "604800000", 2 * DAY_MS, 6, 0, 0.03, false},
+    {"volatile-lru", NULL, 2 * DAY_MS, 6, 0, 0.03, false},
+    {"volatile-lru", NULL, 2 * DAY_MS, 6, 0, -0.03, true},
+};
+
+START_TEST(largest_abandoned_group_yields_to_a_lack_of_memory)
 {
     create_group("job.a");
     create_group("job.b");
-    publish_mib("job.a", 9);
+    publish_mib("job.a", backlogs[_i].mib);
     publish_mib("job.b", 1);
-    set_end_of_group("job.a", 5 * DAY_MS);
+    server_command(server, "XTRIM " STREAM_KEY " MAXLEN 0");
+    server_command(server, "SETRANGE other %d x", backlogs[_i].other_mib * MIB);
+    set_end_of_group("job.a", 7 * DAY_MS - backlogs[_i].absent_ms);
     set_end_of_group("job.b", 5 * DAY_MS);
+    if (backlogs[_i].ttl)
+        server_command(server, "HSET " REGISTRY " %s %s", "(ttl) g:" PREFIX "job.a",
+                       backlogs[_i].ttl);
+    restart_producer();
+    pass_heartbeat();
+    server_command(server, "CONFIG SET maxmemory-policy %s", backlogs[_i].policy);
+    leave_free(backlogs[_i].free);
+
+    if (backlogs[_i].is_removed)
+        EXPECT_SOON(!exists("job.a"));
+    pass_heartbeat();
+    ck_assert_int_eq(exists("job.a"), !backlogs[_i].is_removed);
+    ck_assert(exists("job.b"));
+}
+END_TEST
+
+static int reject(evbus_sub *, evbus_event *event, void *)
+{
+    return evbus_event_reject(event, "invalid");
+}
+
+static long long count_letters(void)
+{
+    return server_command(server, "XLEN evbus:dead:{0}:order");
+}
+
+static void bury_mib(evbus *worker, int mib)
+{
+    long long dead = evbus_stat(worker, "group_dead");
+    for (int i = 1; i <= mib; i++) {
+        publish_mib("job.a", 1);
+        expect_stat(worker, "group_dead", dead + (long long)i * EVENTS_PER_MIB, SOON);
+    }
+}
+
+static const struct {
+    const char *limit;
+    int before; /* MiB */
+    double free;
+    int after;
+} letters[] = {{NULL, 6, 0.11, 6}, {NULL, 1, 0.11, 3}, {"256MiB", 6, 0.11, 8}, {NULL, 6, 0.3, 8}};
+
+/* Two more MiB are rejected. An eighth of maxmemory is about 5 MiB. */
+START_TEST(dead_letters_stop_growing_when_memory_is_short)
+{
     bus_end(producer);
-    producer = open_bus(NULL, NULL);
-    expect_count(&gaps, 1, SOON);
-    ck_assert_int_eq(server_command(server, "HEXISTS " REGISTRY " " PREFIX "job.a"), 0);
-    ck_assert_int_eq(server_command(server, "HEXISTS " REGISTRY " " PREFIX "job.b"), 1);
+    producer = open_bus("history.max.bytes", "64KiB");
+    evbus *worker =
+        server_bus(server, "history.max.bytes", "64KiB", "log.stderr", "no",
+                   letters[_i].limit ? "group.dead.max.bytes" : NULL, letters[_i].limit, NULL);
+    must_subscribe(worker, "job.a", "group=g", reject, NULL);
+    bury_mib(worker, letters[_i].before);
+    server_command(server, "CONFIG SET maxmemory 0");
+    server_command(server, "SETRANGE other %d x", 28 * MIB);
+    leave_free(letters[_i].free);
+    bury_mib(worker, 2);
+    ck_assert_int_ge(count_letters(), letters[_i].after * EVENTS_PER_MIB - 1);
+    ck_assert_int_le(count_letters(), letters[_i].after * EVENTS_PER_MIB);
+    must_close(worker);
 }
 END_TEST
 
@@ -154,6 +296,11 @@ int main(int argc, char **argv)
     suite_use_fixture(set_up, tear_down);
     suite_add_loop(suite, "displace", other_events_do_not_displace_uncopied_jobs, 120, 2);
     suite_add_loop(suite, "removed", removed_group_holds_nothing, 120, 4);
-    suite_add(suite, "backlog", backlog_above_a_quarter_of_the_memory_lasts_a_day, 120);
+    suite_add_loop(suite, "burst", stopped_copy_outlasts_a_burst_and_stops_no_publisher, 120, 4);
+    suite_add(suite, "limit", copy_under_a_backlog_limit_is_not_protected, 120);
+    suite_add_loop(suite, "backlog", largest_abandoned_group_yields_to_a_lack_of_memory, 120,
+                   EVB_COUNT(backlogs));
+    suite_add_loop(suite, "letters", dead_letters_stop_growing_when_memory_is_short, 120,
+                   EVB_COUNT(letters));
     return suite_run(suite, argc, argv);
 }

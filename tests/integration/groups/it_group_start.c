@@ -671,16 +671,19 @@ static void store_aged(int count, int minutes)
     server_command(server, "HSET " HISTORY ":state last %lld-%d", ms, total);
 }
 
-/* A guest does not know history.ttl, and goes by the oldest event. */
+/* A guest does not know history.ttl, and copies what a service's trimming waits for. */
 START_TEST(events_are_copied_before_they_expire)
 {
     enum { OLD = 3 * WINDOW, YOUNG = 6 * WINDOW };
     atomic_int is_held = 1;
-    int scale = _i < PLAIN_KINDS ? 1 : 10;
-    begin_with_limit(_i % PLAIN_KINDS, "bus.role", scale == 1 ? "service" : "guest");
-    store_aged(OLD, 47 * scale);
-    store_aged(YOUNG, 30 * scale);
+    bool is_guest = _i >= PLAIN_KINDS;
+    begin_with_limit(_i % PLAIN_KINDS, is_guest ? "bus.role" : "history.ttl",
+                     is_guest ? "guest" : "1h");
+    store_aged(OLD, is_guest ? 70 : 47);
+    store_aged(YOUNG, 30);
     join_with("deliver=workers size=1", wait_while_held, &is_held);
+    if (is_guest)
+        bus_end(open_connected("history.ttl", "1h"));
     await_uncopied(YOUNG);
     /* An ordered group also copies the young events once its keys have been blocked for a second. */
     for (struct wait wait = watch_for(200); !kind->is_ordered && wait_more(&wait);)

@@ -185,12 +185,15 @@ START_TEST(spared_events_yield_to_other_data)
     spare_old_events(12);
     must_close(SERVICE(NULL));
     expect_mib(11.5, 13);
-    use_memory(16);
+    use_memory(13);
     must_close(SERVICE(NULL));
-    expect_mib(5, 8);
+    expect_mib(11.5, 13);
+    use_memory(18);
+    must_close(SERVICE(NULL));
+    expect_mib(7, 9.5);
     use_memory(25);
     must_close(SERVICE(NULL));
-    expect_mib(0.9, 1.2);
+    expect_mib(3.8, 4.3);
 }
 END_TEST
 
@@ -200,7 +203,7 @@ START_TEST(spared_events_yield_to_a_burst)
     spare_old_events(20);
     evbus *bus = SERVICE("redis.ping.interval", "1h", NULL);
     publish_mib(bus, 16);
-    expect_mib(19, 24);
+    expect_mib(23, 28);
     ck_assert(!has_refused_writes());
     must_close(bus);
 }
@@ -216,6 +219,20 @@ START_TEST(user_without_info_spares_8_mib)
     publish_mib(bus, 18);
     expect_mib(25, 27);
     must_close(bus);
+}
+END_TEST
+
+START_TEST(refusals_shrink_the_history_of_a_user_without_info)
+{
+    ck_assert_int_eq(server_command(server, "ACL SETUSER app on >secret ~* &* +@all -info"), 0);
+    limit_memory();
+    evbus *bus = SERVICE("redis.username", "app", "redis.password", "secret", NULL);
+    publish_mib(bus, 36);
+    must_close(bus);
+    use_memory(32);
+    for (int i = 0; i < 8; i++)
+        bus_end(SERVICE("redis.username", "app", "redis.password", "secret", NULL));
+    expect_mib(7, 8.5);
 }
 END_TEST
 
@@ -239,9 +256,9 @@ static const struct {
     const char *kind, *field, *epoch;
     long long unused_ms;
     int kept;
-} released[] = {{"durable", "place", "", 6 * DAY_MS, 3},
+} released[] = {{"durable", "place", "", 13 * DAY_MS, 3},
                 {"leader", "place:order 2", " 1.1", 6 * DAY_MS, 3},
-                {"durable", "place", "", 8 * DAY_MS, 0}};
+                {"durable", "place", "", 15 * DAY_MS, 0}};
 
 /* The read events are a millisecond older than the others. */
 static void store_history(struct server *on, const char *tag, char checkpoint[64], int row)
@@ -369,6 +386,7 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, spared_events_yield_to_other_data, 60);
     suite_add(suite, NULL, spared_events_yield_to_a_burst, 60);
     suite_add(suite, NULL, user_without_info_spares_8_mib, 60);
+    suite_add(suite, NULL, refusals_shrink_the_history_of_a_user_without_info, 60);
     suite_add_loop(suite, NULL, checkpoint_without_a_hold_counts, 60,
                    sizeof released / sizeof *released);
     suite_add(suite, NULL, checkpoint_is_imported_before_its_lease_ends, 60);

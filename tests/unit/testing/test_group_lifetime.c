@@ -82,26 +82,18 @@ END_TEST
 
 static const struct {
     const char *pattern, *ttl, *later_ttl;
-    int jobs, hours;
-} backlogs[] = {
-    {"job.a", NULL, NULL, 20, 24},     {"job.*", NULL, NULL, 20, 24},
-    {"job.a", NULL, NULL, 2, 7 * 24},  {"job.a", "7d", "7d", 20, 7 * 24},
-    {"job.a", "3d", NULL, 20, 3 * 24},
-};
+    int days;
+} backlogs[] = {{"job.a", NULL, NULL, 7}, {"job.*", NULL, NULL, 7}, {"job.a", "3d", NULL, 3}};
 
-START_TEST(large_backlog_ends_only_a_default_lifetime_early)
+START_TEST(small_history_ends_no_lifetime_early)
 {
     publisher = open_bus("history.max.bytes", "64KiB");
     run_worker(backlogs[_i].pattern, backlogs[_i].ttl);
     run_worker(backlogs[_i].pattern, backlogs[_i].later_ttl);
-    publish(backlogs[_i].jobs, 10000);
-    advance((backlogs[_i].hours - 1) * HOUR);
-    ck_assert(report_has(publisher, "\"g\""));
-
-    advance(2 * HOUR);
+    publish(20, 10000);
+    advance(backlogs[_i].days * DAY - HOUR);
     advance(15 * MINUTE);
-    ck_assert(!report_has(publisher, "\"g\""));
-    ck_assert_int_eq(gaps, 1);
+    ck_assert(report_has(publisher, "\"g\""));
 }
 END_TEST
 
@@ -141,7 +133,7 @@ enum { EARLIER = 1200, LATER = 10 };
 /* The first worker ends before the group has copied its earlier jobs. */
 static void leave_copy_unfinished(const char *pattern)
 {
-    publish(EARLIER, 0);
+    publish(EARLIER, 16000);
     advance(1000);
     evbus *worker = open_bus(NULL, NULL);
     evbus_queue *queue = evbus_queue_open(worker, "size=4");
@@ -165,7 +157,7 @@ START_TEST(unfinished_copy_waits_while_no_bus_is_connected)
 }
 END_TEST
 
-/* A limit that is set ignores holds. */
+/* A limit that is set ignores the holds of checkpoints. */
 START_TEST(unfinished_copy_outlives_the_history)
 {
     enum { STEPS = 15 };
@@ -220,8 +212,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("the lifetime of groups");
     suite_use_fixture(NULL, tear_down);
     suite_add_loop(suite, NULL, group_lasts_seven_days, 120, 2);
-    suite_add_loop(suite, NULL, large_backlog_ends_only_a_default_lifetime_early, 120,
-                   EVB_COUNT(backlogs));
+    suite_add_loop(suite, NULL, small_history_ends_no_lifetime_early, 120, EVB_COUNT(backlogs));
     suite_add_loop(suite, NULL, new_group_starts_an_hour_back, 120, 2);
     suite_add_loop(suite, NULL, expired_group_reruns_nothing, 120, 2);
     suite_add_loop(suite, "unconnected", unfinished_copy_waits_while_no_bus_is_connected, 120, 2);

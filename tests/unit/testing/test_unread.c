@@ -99,8 +99,10 @@ END_TEST
 START_TEST(unused_checkpoint_lapses_with_a_gap)
 {
     expect_run(holders[_i].options, 0, 0);
-    advance(4 * DAY);
-    publish(3);
+    for (int i = 0; i < 2; i++) {
+        advance(11 * DAY / 2);
+        publish(3 * i);
+    }
     advance(3 * DAY - HOUR);
     publish(0);
     expect_stored(3);
@@ -166,11 +168,11 @@ END_TEST
 START_TEST(dropped_pattern_of_a_running_leader_lapses)
 {
     expect_run("leader=totals", 0, 0);
-    for (int i = 1; i <= 2; i++) {
+    for (int i = 1; i <= 4; i++) {
         publish(3);
         advance(4 * DAY);
         expect_run_with("service", "task", "leader=totals", 0, 0);
-        expect_stored(i == 1 ? 3 : 0);
+        expect_stored(i < 4 ? 3 : 0);
     }
 }
 END_TEST

@@ -2,6 +2,7 @@
 #include "doctor.h"
 #include "../fields.h"
 #include "../../../../lib/redis/conn/ca_paths.h"
+#include "../groups.h"
 #include "../output.h"
 #include "../portable.h"
 #include "../print.h"
@@ -346,6 +347,28 @@ static void read_advice(const struct doctor *doctor, char *out, size_t room)
     evbus_string_free(text);
 }
 
+static void name_abandoned_group(struct doctor *doctor)
+{
+    char *text = evbus_groups_json(doctor->bus, NULL, doctor->wait_ms);
+    json_t *groups = text ? json_loads(text, 0, NULL) : NULL, *largest = NULL;
+    evbus_string_free(text);
+    for (size_t i = 0; i < json_array_size(groups); i++) {
+        json_t *group = json_array_get(groups, i);
+        if (!groups_has_member(group) &&
+            field_number(group, "bytes") > field_number(largest, "bytes"))
+            largest = group;
+    }
+    const char *name = field_text(largest, "group", "-");
+    if (largest)
+        doctor_say(doctor, "memory", DOCTOR_WARNING,
+                   "the largest group without members is %s, with %lld jobs (about %.1f MB)\n"
+                   "Start a worker, or discard them: evbus groups delete '%s' %s",
+                   name, field_number(largest, "waiting") + field_number(largest, "in_hand"),
+                   (double)field_number(largest, "bytes") / 1e6, field_text(largest, "type", "-"),
+                   name);
+    json_decref(groups);
+}
+
 /* After checks that have reached the server: does a bus connect, too? */
 static void check_bus(struct doctor *doctor)
 {
@@ -366,6 +389,8 @@ static void check_bus(struct doctor *doctor)
     else
         doctor_say(doctor, "bus", refused ? DOCTOR_REFUSED : DOCTOR_AWAY,
                    "not connected: %s\n'evbus -v health' shows what the library logs", why);
+    if (connected && (doctor->is_full || strstr(why, "(OOM)")))
+        name_abandoned_group(doctor);
     if (connected && doctor->status == CLI_OK)
         doctor_retention(doctor);
 }

@@ -60,6 +60,7 @@ struct doctor {
     char tls_remedy[DOCTOR_VARIABLE + 64]; /* how to turn TLS off */
     char user_override[DOCTOR_VARIABLE];   /* the source of a URL that outranks a file's user */
     bool has_history_size;                 /* history.max.bytes is set explicitly */
+    bool is_full;                          /* a master is at maxmemory, or nearly */
     long long recorded_size;               /* a service's history.max.bytes; 0: none has set it */
     struct doctor_record records[DOCTOR_LIMITS];
 

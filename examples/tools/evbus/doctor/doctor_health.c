@@ -143,6 +143,7 @@ static void check_memory(struct doctor *doctor)
     if (doctor->recorded_size > wanted)
         wanted = doctor->recorded_size;
     bool is_full = check_usage(doctor, wanted);
+    doctor->is_full |= is_full;
     if (!read_either(doctor, "maxmemory-policy", "maxmemory_policy", policy, sizeof policy) ||
         !read_either(doctor, "maxmemory", "maxmemory", limit, sizeof limit)) {
         doctor_say_unchecked(doctor, "memory", "maxmemory-policy", "it must be noeviction");

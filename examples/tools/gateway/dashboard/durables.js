@@ -1,7 +1,7 @@
 // durables.js - the view Durables and leaders: who holds each, and how far behind it is.
 import { answering, durableKey, fleet, haveAllAnswered, holderOf, isIn, LAG_MS, nameOf, placeholder, pointsOf }
     from './fleet.js';
-import { duration, make, milliseconds, plural } from './text.js';
+import { duration, make, milliseconds, plural, size } from './text.js';
 import { skipAdvice } from './verdict.js';
 import { act, badge, button, confirm, matching, narrowed, numeric, patch, post, soft, some, stateColumn, table, trend }
     from './view.js';
@@ -40,11 +40,19 @@ function obstacleOf(durable) {
 const standbys = ({ name }) => answering().filter((service) =>
     service.subscriptions.some((one) => one.kind === 'leader' && one.name === name && !one.leading));
 
+/** @param {any} one */
+function describeHolder(one) {
+    if (one.holder)
+        return nameOf(one.holder);
+    const none = `None for ${duration(one.idle_ms)}`;
+    return one.kept_bytes >= 1e6 ? [none, soft(`keeps ${size(one.kept_bytes)} of the history`)] : none;
+}
+
 /** @type {(name: string, holder: string) => any[]} */
 const columns = (name, holder) => [
     [name, (one) => [one.name, soft(one.pattern ?? 'unknown pattern')]],
     stateColumn(stateOf),
-    [holder, (one) => (one.holder ? nameOf(one.holder) : `None for ${duration(one.idle_ms)}`), 'wide'],
+    [holder, describeHolder, 'wide'],
     numeric('Lag (events, all types)', (one) => one.lag_events, (events, one) => trend(events, pointsOf(durableKey(one)))),
     numeric('Lag (time)', (one) => one.lag_ms, milliseconds),
 ];

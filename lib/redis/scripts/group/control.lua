@@ -38,7 +38,7 @@ local function update_hold()
   --@include includes/now.lua
   --@include includes/permitted.lua
   --@include group/includes/copy_hold.lua
-  hold_copy({false, KEYS[7]}, name, channel, redis.call('HGET', registry, missed))
+  hold_copy({false, KEYS[7]}, name, channel)
 end
 
 local function is_live(consumer) return consumer.is_member and consumer.idle < tonumber(argument) end
@@ -71,7 +71,11 @@ end
 local others, exists = other_groups(registry, name, channel)
 if not exists then return {-1, ''} end
 allow_oom(registry)
-if command == 'limit' then return {set(limit, argument ~= '0' and argument), ''} end
+if command == 'limit' then
+  local changed = set(limit, argument ~= '0' and argument)
+  update_hold()
+  return {changed, ''}
+end
 if command ~= 'delete' and command ~= 'purge' then return set_paused(command == 'pause') end
 local all = consumers(stream)
 if all and all.err then error(all.err, 0) end

@@ -5,9 +5,10 @@
 --        that the next call can declare their keys.
 -- ARGV   channel that notifies publishers, how long a group must have been expired before it is removed (ms), the
 --        longest time between two calls of a connected bus (ms), and 1 to record only that this bus is connected.
---        With a size in bytes and a number of groups to leave out of the list, the script instead lists the groups that
---        may be removed early (split_ttl() in registry.lua), and removes those whose backlog exceeds that size.
---        A size that begins with "+" is the history's default, and is at most a quarter of maxmemory (fit_memory.lua)
+--        Four more arguments make the script list the groups that may be removed early (split_ttl() in registry.lua),
+--        and remove the largest of them until the rest fit: the bytes that they may share on a server without
+--        maxmemory, a number of groups to leave out of the list, 1 if such a server is to be checked or 0, and the
+--        number of partitions
 -- reply  {channel, group, entries lost or -1 (its stream was gone), channel, ...}; without streams
 --        {channel, group, stream, channel, ...}; 256 groups at most, the rest with the next calls
 
@@ -15,20 +16,19 @@
 --@include includes/oom.lua
 --@include group/includes/registry.lua
 --@include group/includes/downtime.lua
---@include includes/memory_use.lua
---@include group/includes/copy_hold.lua
+--@include includes/shortage.lua
 local registry, reply, cursor, most = KEYS[1], {}, '0', 3 * 256
+--@include group/includes/copy_hold.lua
 local cutoff, looks, declared = now - ARGV[2], #KEYS == 1, {}
 local ENDED_MS = 3600000 -- see ended_field()
 local most_bytes, left_out = tonumber(ARGV[5] or ''), tonumber(ARGV[6] or 0)
 for i = 2, #KEYS do declared[KEYS[i]] = true end
+local lacking, maxmemory
+if most_bytes then lacking, maxmemory = shortage(1 / 16, registry) end
 allow_oom(registry)
 discount_downtime(registry, tonumber(ARGV[3]))
 if ARGV[4] == '1' then return reply end
-if most_bytes and not looks and string.sub(ARGV[5], 1, 1) == '+' then
-  local EMPTY_SERVER, _, maxmemory = 1048576, memory_use() -- see fit_memory.lua
-  if maxmemory and maxmemory >= EMPTY_SERVER then most_bytes = math.min(most_bytes, maxmemory / 4) end
-end
+if lacking == 0 or most_bytes and not lacking and ARGV[7] ~= '1' then return reply end
 
 -- Removes a group's keys and returns its backlog. Beside the events that wait for their key, a line
 -- has one row for each entry of the stream. It may be large, so it expires outside the script.
@@ -56,11 +56,37 @@ local function backlog_bytes(key)
   return oldest and count * #oldest[2][JOB.event] or 0
 end
 
+local function is_abandoned(name, channel, till)
+  local _, lead = split_ttl(redis.call('HGET', registry, (select(6, fields_of_group(name, channel)))))
+  return lead > 0 and till - lead < cutoff
+end
+
+-- Returns the set of streams to remove. The groups keep a quarter of maxmemory, because live work or another
+-- application can fill Redis for a moment.
+local function choose_largest()
+  local groups, total, chosen = {}, 0, {}
+  for key in pairs(declared) do
+    local name, channel = string.match(key, '^:([^:]*):(.*)', #registry + 1)
+    local till = name and string.sub(key, 1, #registry) == registry and select(2, split_row(registry, name, channel))
+    if till and is_abandoned(name, channel, tonumber(till)) then
+      groups[#groups + 1] = {key = key, bytes = backlog_bytes(key)}
+      total = total + groups[#groups].bytes
+    end
+  end
+  table.sort(groups, function(one, other) return one.bytes > other.bytes end)
+  local excess = lacking and math.min(lacking, total - maxmemory / 4 / ARGV[8]) or total - most_bytes
+  for _, group in ipairs(groups) do
+    if excess <= 0 then break end
+    chosen[group.key], excess = true, excess - group.bytes
+  end
+  return chosen
+end
+
+local chosen = most_bytes and not looks and choose_largest()
 local function is_due(name, channel, till, key)
   if not most_bytes then return till < cutoff end
-  local _, lead = split_ttl(redis.call('HGET', registry, (select(6, fields_of_group(name, channel)))))
-  if lead == 0 or till - lead >= cutoff then return false end
-  if not looks then return backlog_bytes(key) > most_bytes end
+  if chosen then return chosen[key] end
+  if not is_abandoned(name, channel, till) then return false end
   left_out = left_out - 1
   return left_out < 0
 end
@@ -79,7 +105,7 @@ repeat
         if some_go then
           redis.pcall('HDEL', registry, fields_of_group(name, channel))
           redis.call('HSET', registry, ended_field(name, channel), whole(now))
-          if declared[state] then hold_copy({false, state}, name, channel, nil) end
+          if declared[state] then hold_copy({false, state}, name, channel) end
         end
         reply[#reply + 1], reply[#reply + 2] = channel, name
         reply[#reply + 1] = looks and key or remove(key)

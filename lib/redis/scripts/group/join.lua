@@ -6,17 +6,19 @@
 -- ARGV   channel, group, how long it lives without members (ms), channel that notifies publishers, time to live of
 --        the member's own stream (ms), the member's name, the newest entry that it knows of or "" (no
 --        entry is examined), "pattern" or "", 1 if it has reported a loss since its last call or 0, followed by
---        "?" if it may have missed the notice of a purge. If it has a history:
+--        "?" if it may have missed the notice of a purge, and by "!" to check for eviction, as the bus's first
+--        call does. If it has a history:
 --        the epoch of the one in which it last saw the group or "", the position after which a new group starts
 --        or "", the position of the subscribe call if it is later or "", the retention_used() from which a copy is
---        urgent (pace.lua), the limits of age, events and bytes, the channel prefix, and for a pattern group
---        its key option
+--        urgent (pace.lua), the limits of age, events and bytes, the channel prefix, "wait" if another call of
+--        the bus is copying or "", and for a pattern group its key option
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
 --        pending, age (figures.lua), 1: the group is paused, the result of continue_backfill(), the time of the
 --        last loss or 0, the mark of a purge (purge_mark.lua) or "0-0", the maxmemory-policy if it lets Redis
---        evict keys and this is the bus's first call or "", the gap of backfill.lua or "", the remainder of a paced
---        copy (uncopied.lua) or 0, its retention_used() or 0, the guard of look_back.lua or ""}
+--        evict keys and that was to be checked or "", the gap of backfill.lua or "", the remainder of a paced
+--        copy (uncopied.lua) or 0, its retention_used() or 0, the guard of look_back.lua or "", and if that was
+--        checked, whether Redis may evict jobs and has evicted some keys (1 or 0; else -1)}
 --
 -- Before a lifetime that is only its default, a guest puts "?" and a service ">".
 --
@@ -57,7 +59,7 @@ local paused, limit, missed, lost, removed, ttl, begun = fields_of_group(name, c
 
 local copy, stored_ttl = unpack(redis.call('HMGET', registry, missed, ttl))
 
--- With the default group.ttl of seven days, a large backlog is removed after one.
+-- With the default group.ttl of seven days, a backlog that does not fit is removed after one.
 local DEFAULT_LEAD_MS = 6 * 86400000
 
 -- A default never brings the end forward, nor the removal of a large backlog (forget.lua). A guest's also yields to the
@@ -104,7 +106,7 @@ local existed, copied, gap, used, uncopied, guard = register(), 0, nil, nil, nil
 local created = redis.pcall('XGROUP', 'CREATE', stream, 'evbus', '0', 'MKSTREAM')
 if created.err and not string.find(created.err, 'BUSYGROUP') then return created end
 if is_copying or has_history and not existed then
-  local subscribed, prefix, key_option = ARGV[12] ~= '' and ARGV[12], ARGV[17], ARGV[18]
+  local subscribed, prefix, key_option = ARGV[12] ~= '' and ARGV[12], ARGV[17], ARGV[19]
   local urgent_from, retention = tonumber(ARGV[13]), {ARGV[14], ARGV[15], ARGV[16]}
   local state, history, is_member = KEYS[line and 5 or 4], KEYS[#KEYS], true
   local latest = #KEYS == (line and 8 or 6) and KEYS[#KEYS - 1]
@@ -113,6 +115,10 @@ if is_copying or has_history and not existed then
   if not existed and not created.err then
     --@include group/includes/begin_backfill.lua
     begin_backfill()
+  end
+  -- Live jobs overtake an exact type's copy unless it is a look-back, so its first step does not wait.
+  if ARGV[18] == 'wait' and (existed or line or is_look_back(redis.call('HGET', registry, missed) or '')) then
+    budget = 0
   end
   copied = continue_backfill()
   if used and copied ~= FINISHED then
@@ -126,7 +132,7 @@ redis.call('PEXPIRE', bell, bell_ttl)
 persist(stream)
 if not existed then redis.call(publish, publishers, channel) end
 mark_alive()
-local info, has_loss, lacks_notices = group_info(stream), string.match(ARGV[9] or '0', '^(.)(.*)')
+local info, has_loss, lacks_notices, checks = group_info(stream), string.match(ARGV[9] or '0', '^(.)(%?*)(!*)')
 local delivered, all = info['last-delivered-id'], holders(stream, info, lacks_notices == '?') or {}
 if all.err then return all end
 local copied_ms = string.match(redis.call('HGET', registry, missed) or '', '^(%d+)%S+ %S+ paced')
@@ -136,9 +142,11 @@ local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
 local newest = last_entry and last_entry[1] or delivered
 if has_loss == '1' or gap or existed and not created.err then redis.call('HSET', registry, lost, whole(now)) end
 local is_paused, lost_at = unpack(redis.call('HMGET', registry, paused, lost))
-local policy = is_first_call and evicting_policy()
+local is_checked = is_first_call or checks == '!'
+local policy = is_checked and evicting_policy()
 return {existed and 1 or 0, created.err and 0 or 1, delivered, newest,
         is_lost(known_entry, delivered, newest) and known_entry or '0-0',
         counts.waiting, counts.in_flight, counts.retrying, counts.pending, counts.age,
         is_paused and 1 or 0, copied, tonumber(lost_at) or 0, purge_mark(all) or '0-0',
-        policy or '', gap or '', uncopied or 0, uncopied and used or 0, guard or ''}
+        policy or '', gap or '', uncopied or 0, uncopied and used or 0, guard or '',
+        is_checked and (has_evicted_any(policy) and 1 or 0) or -1}

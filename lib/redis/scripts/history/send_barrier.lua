@@ -41,6 +41,9 @@ if refusal then return refusal end
 --@include history/includes/type_index.lua
 --@include history/includes/holds.lua
 --@include history/includes/first_after.lua
+--@include history/includes/owed.lua
+--@include history/includes/append_memory.lua
+--@include history/includes/parts.lua
 --@include lease/includes/unreported.lua
 --@include includes/oom.lua
 local read_only = role == 'observer'
@@ -86,13 +89,19 @@ local function newest_drop(dropped, since)
   write('HDEL', state, 'dropped')
 end
 
--- Removes about 100,000 entries at a time. Returns the newest expired entry's position once all are gone. Call it
--- only if there is such an entry: otherwise Redis searches the whole stream for one.
-local function trim_by_age()
-  local limit = whole(now - retention) .. '-0'
+-- Removes one step of entries (parts.lua), or about 100,000 if that is less. Returns the newest expired entry's
+-- position once all are gone. Call it only if there is such an entry: otherwise Redis searches the whole stream.
+local function trim_by_age(first, length, last, measure_parts)
+  local FEW = 256 -- entries, which is more than a node of the stream has
+  local limit, step = whole(now - retention) .. '-0', 100000
   local expired = redis.pcall('XREVRANGE', stream, '(' .. limit, '-', 'COUNT', 1)[1]
-  local removed = redis.pcall('XTRIM', stream, 'MINID', '~', limit, 'LIMIT', 100000)
-  if not expired or (tonumber(removed) or 0) >= 50000 then return nil end
+  local from = number_of(first) - 1
+  local upto = expired and number_of(expired[1]) - from > FEW and step_for(measure_parts(first), 0)
+  if upto and upto < number_of(expired[1]) then
+    step = math.min(step, math.max(FEW, math.ceil((upto - from) * length / (number_of(last) - from))))
+  end
+  local removed = redis.pcall('XTRIM', stream, 'MINID', '~', limit, 'LIMIT', step)
+  if not expired or (tonumber(removed) or 0) >= step / 2 then return nil end
   redis.pcall('XTRIM', stream, 'MINID', limit)
   redis.pcall('HSET', state, 'gone', expired[1])
   return expired[1]
@@ -138,6 +147,14 @@ local function spare_unread(hold, first, last)
   return aged
 end
 
+-- Extends any age limit to the events that groups have yet to copy.
+local function spare_owed(owed, first, last)
+  local aged = first_after(whole(now - retention) .. '-0') or number_of(last)
+  if stop_at_owed(aged, owed) == aged then return end
+  --@include history/includes/find_number.lua
+  retention = now - time_of(find_number(time_of(first), owed + 1) or first)
+end
+
 local function keep_alive()
   for _, key in ipairs({stream, state, latest}) do write('PEXPIRE', key, key_ttl) end
 end
@@ -146,7 +163,7 @@ if role == 'probe' then return probe() end
 local renew_keys = role == 'guest' and select(2, as_guest(key_ttl)) or keep_alive
 local is_full = set_epoch()
 local row = redis.call('HMGET', state, 'epoch', 'last', 'gone', 'oldest', 'scan', 'unstored', 'dropped', 'limits',
-                       'summaries', 'yielded', 'unreported', 'held', 'count', 'parts')
+                       'summaries', 'yielded', 'unreported', 'held', 'count', 'parts', 'owed')
 local stored_limits, summaries, yielded = row[8], row[9], tonumber(row[10] or '')
 local limits = settings and adopt_limits(stored_limits)
 local epoch, last, gone, cursor = row[1] or '', newest(stream, row[2]), row[3] or '0-0', row[5] or '0'
@@ -168,8 +185,14 @@ if limits and first ~= '' and (is_full or mode == 'full' and is_refusal_current(
 end
 local function has_expired() return not read_only and first ~= '' and time_of(first) < now - retention end
 local aged = hold and spares and has_expired() and spare_unread(hold, first, last)
+local owed = not read_only and find_owed(now, row[15])
+if owed and has_expired() then spare_owed(owed, first, last) end
+local function measure_parts(oldest_position)
+  local is_counted, bytes = read_memory(row[13], string.match(last, '%d+$'))
+  return read_parts(row[14], number_of(oldest_position) - 1, number_of(last), is_counted and bytes, '', false)
+end
 if has_expired() then
-  gone = trim_by_age() or gone
+  gone = trim_by_age(first, length, last, measure_parts) or gone
   first, length, begun = oldest(number_of(last))
 end
 if limits and mode ~= 'keep' and first ~= '' and string.find(settings, '?', 1, true) then

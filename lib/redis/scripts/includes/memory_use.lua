@@ -1,13 +1,16 @@
--- memory_use(): the bytes that count against this node's maxmemory, and that limit; false without maxmemory; nil if
--- INFO is denied or does not show the limit.
+-- memory_use(): the bytes that count against this node's maxmemory, that limit, and whether Redis evicts keys. False
+-- without maxmemory, or if it is below the size of an empty server and so only blocks writes. Nil if INFO is denied or
+-- does not show the limit.
 
 --@include includes/permitted.lua
 local function memory_use()
+  local EMPTY_SERVER = 1048576
   local info = is_permitted('INFO', 'memory') and redis.pcall('INFO', 'memory')
   if type(info) ~= 'string' then return nil end
   local function figure(name) return tonumber(string.match(info, '\n' .. name .. ':(%d+)') or '') end
   local most = figure('maxmemory')
-  if most == 0 then return false end
+  if most and most < EMPTY_SERVER then return false end
   local used = most and figure('used_memory')
-  return used and used - (figure('mem_not_counted_for_evict') or 0), most
+  local evicts = string.find(info, '\nmaxmemory_policy:[av]') ~= nil -- allkeys-* or volatile-*
+  return used and used - (figure('mem_not_counted_for_evict') or 0), most, evicts
 end

@@ -6,7 +6,8 @@
 --        fencing token or 0, {pattern or "", "position epoch" or "", the count of crashes.lua}...}
 --
 -- "delete" replies as "read" does, and deletes the key unless the reply names an owner. "list" replies {} for a
--- key that is no longer listed (lifetime.lua). Of a deleted leader, the fencing token stays in an unlisted key.
+-- key that is no longer listed (lifetime.lua) and holds no events. Of a deleted leader, the fencing token stays in an
+-- unlisted key.
 
 --@include includes/clock.lua
 --@include lease/includes/lifetime.lua
@@ -35,7 +36,8 @@ end
 if #fields == 0 and (known.fence or not known.lifetime) then return {} end
 
 local unused, is_listed = time_unused(key, known.lifetime)
-if ARGV[1] == 'list' and not is_listed then return {} end
+local HOLDS_MS = 14 * 86400000 -- see holds.lua
+if ARGV[1] == 'list' and not is_listed and unused > HOLDS_MS then return {} end
 local reply = {now, unused, owner, tonumber(known.fence or '') or 0}
 for field, place in pairs(known) do
   local pattern = pattern_of(field)

@@ -27,12 +27,12 @@ for field, checkpoint in pairs(known) do
 end
 table.sort(fields)
 
-local WEEK = 7 * 86400000
+local UNUSED_MS = 14 * 86400000 -- see holds.lua
 local length, ends = string.match(known.lifetime or '', '^(%d+) (%d+)$') -- see lifetime.lua
 local unused = not is_changed and ends and math.max(0, now - (ends - length)) or 0
 local prefix = string.match(index, '^(.*)history:')
 local kind, name = string.match(key, '^(%a+):{.-}:(.*)$', #prefix + 1)
-local field = kind and unused <= WEEK and fields[saved + 1]
+local field = kind and unused <= UNUSED_MS and fields[saved + 1]
 if field then
   local place = field == 'place' and '' or '\n' .. string.sub(field, #'place:' + 1)
   return {kind .. ' ' .. name .. place, string.match(known[field], '^%d+%-%d+'), unused, pattern_of(field) or ''}

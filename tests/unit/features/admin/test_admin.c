@@ -6,7 +6,7 @@
 #define REGISTRY                                                                                   \
     "*2\r\n$1\r\n0\r\n*4\r\n$0\r\n\r\n$1\r\n1\r\n$16\r\nevbus:events:job\r\n"                      \
     "$31\r\ng=9999999999999 h=9999999999999\r\n"
-#define GROUP "*9\r\n:3\r\n:2\r\n:1\r\n:1\r\n:9\r\n:0\r\n$3\r\nm\"1\r\n:2\r\n:40\r\n"
+#define GROUP "*10\r\n:3\r\n:2\r\n:1\r\n:1\r\n:9\r\n:0\r\n:7\r\n$3\r\nm\"1\r\n:2\r\n:40\r\n"
 #define LETTERS                                                                                    \
     "*4\r\n$%d\r\n%s\r\n"                                                                          \
     "*4\r\n$16\r\nevbus:events:job\r\n$1\r\ng\r\n:1\r\n:4\r\n"                                     \
@@ -168,11 +168,11 @@ END_TEST
     "{\"type\":\"job\",\"group\":\"" group "\",\"waiting\":3,\"in_hand\":2,\"again\":1,"           \
     "\"dead\":" dead ",\"retrying\":1,\"dead_dropped\":" dropped                                   \
     ",\"oldest_ms\":9,\"lost_at_ms\":0,\"paused\":false,\"limit\":0,\"copying\":false,"            \
-    "\"uncopied\":0," MEMBERS "}"
+    "\"uncopied\":0,\"bytes\":7," MEMBERS "}"
 #define OLD                                                                                        \
     "{\"type\":\"old\",\"group\":\"x\",\"waiting\":0,\"in_hand\":0,\"again\":0,\"dead\":2,"        \
     "\"retrying\":0,\"dead_dropped\":0,\"oldest_ms\":0,\"lost_at_ms\":0,\"paused\":false,"         \
-    "\"limit\":0,\"copying\":false,\"uncopied\":0,\"members\":[]}"
+    "\"limit\":0,\"copying\":false,\"uncopied\":0,\"bytes\":0,\"members\":[]}"
 
 START_TEST(groups)
 {
@@ -252,6 +252,8 @@ static char *on_row(char **word, int count, void *user)
                                                          : NO_ROWS;
     if (kind == NO_ROWS)
         return on_eval(word, count, user);
+    if (kind == LAG_ROWS && count == 6) /* measure_rest.lua */
+        return strdup(":0\r\n");
     calls += kind == withheld;
     return strdup(kind == withheld ? "" : rows[kind]);
 }

@@ -2,6 +2,8 @@
  * with small limits that are marked as defaults; on a real redis-server. */
 #include "base/list.h"
 #include "fixtures/script.h"
+#include "harness/soon.h"
+#include "harness/until.h"
 
 enum { MIB = 1 << 20, BYTES = 3000 };
 
@@ -80,11 +82,79 @@ START_TEST(guest_limits_a_history_that_only_holds_keep)
 }
 END_TEST
 
+static void hold_for_a_copy(int unattended_ms)
+{
+    run(EVB_SCRIPT_HOLD, "3", "s", "t", "l", "group g:a", ask("HGET t last", NULL), "",
+        EVB_NUMBER(unattended_ms), "", NULL);
+    server_command(server, "HSET t owed %s", "0 0");
+}
+
+START_TEST(no_limit_trims_an_attended_copy)
+{
+    enum { MINUTE = 60000 };
+    int plain = limits[_i].plain, count = limits[_i].factor * plain + plain / 2;
+    published = 0;
+    FENCE("3600000");
+    add(_i, 1);
+    hold_for_a_copy(59 * MINUTE);
+    add(_i, count);
+    EXPECT_SOON(FENCE("1") && atoi(ask("HGET t overdue", NULL)) == published);
+    ck_assert_int_ge(server_command(server, "XLEN s"), count);
+
+    server_command(server, "HSET t %s %s", "hold group g:a", "1-1 1");
+    server_command(server, "HSET t owed %s", "0 0");
+    add(_i, plain / 4);
+    expect_about(plain);
+    ck_assert_int_eq(server_command(server, "HEXISTS t owed"), 0);
+}
+END_TEST
+
+/* A call frees about 64 MiB. */
+START_TEST(trimming_works_in_steps)
+{
+    enum { EVENTS = 1500 };
+    server_command(server, "EVAL %s 1 s %d",
+                   "local e = ('x'):rep(64000) for i = 1, ARGV[1] + 0 do "
+                   "redis.call('XADD', KEYS[1], '1-' .. i, 'c', 'a', 'e', e) end",
+                   EVENTS);
+    published = 0;
+    if (_i)
+        add(2, 1);
+    else
+        FENCE("3600000");
+    ck_assert_int_gt(server_command(server, "XLEN s"), EVENTS / 5);
+    ck_assert_int_lt(server_command(server, "XLEN s"), EVENTS / 2);
+    if (_i)
+        add(2, 32);
+    else
+        FENCE("3600000");
+    ck_assert_int_lt(server_command(server, "XLEN s"), 64);
+}
+END_TEST
+
+/* Without maxmemory, two groups share the size in the arguments, which is 1 GiB for a bus. */
+START_TEST(largest_abandoned_group_yields_to_the_shared_size)
+{
+    static const char fill[] =
+        "redis.call('HSET', KEYS[1], ARGV[1], 'g=' .. (redis.call('TIME')[1] + 86400) .. '000', "
+        "'(ttl) g:' .. ARGV[1], '604800000.518400000') for i = 1, ARGV[2] + 0 do "
+        "redis.call('XADD', KEYS[1] .. ':g:' .. ARGV[1], '*', 'e', ('x'):rep(10000)) end";
+    server_command(server, "EVAL %s 1 g a 30", fill);
+    server_command(server, "EVAL %s 1 g b 20", fill);
+    run(EVB_SCRIPT_FORGET, "3", "g", "g:g:a", "g:g:b", "in", "60000", "60000", "0",
+        _i ? "400000" : "600000", "0", "1", "1", NULL);
+    ck_assert_str_eq(story, _i ? "{a g 30}" : "{}");
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("scripts: holds");
     suite_use_fixture(setup, teardown);
     suite_add_loop(suite, NULL, unread_events_exceed_a_default_four_times, 60, EVB_COUNT(limits));
     suite_add_loop(suite, NULL, guest_limits_a_history_that_only_holds_keep, 60, 2);
+    suite_add_loop(suite, NULL, no_limit_trims_an_attended_copy, 60, EVB_COUNT(limits));
+    suite_add_loop(suite, NULL, trimming_works_in_steps, 60, 2);
+    suite_add_loop(suite, NULL, largest_abandoned_group_yields_to_the_shared_size, 60, 2);
     return suite_run(suite, argc, argv);
 }

@@ -51,8 +51,10 @@ START_TEST(trims_by_age_and_keeps_alive)
     server_command(server, "XADD s 99999999999999-3 c a e {}");
     server_command(server, "HSET l a 99999999999999-3");
     server_command(server, "PEXPIRE s 100000000");
+    server_command(server, "HSET l c 1-1");
     ck_assert_str_eq(facts("-60000"), "heard 0, last 3, first 3, 1 there, 0 before");
-    ck_assert_str_eq(ask("HGET l b", NULL), ""); /* its event is gone */
+    ck_assert_str_ne(ask("HGET l b", NULL), ""); /* its event is gone, but not an hour old */
+    ck_assert_str_eq(ask("HGET l c", NULL), "");
     ck_assert_str_ne(ask("HGET l a", NULL), "");
     for (size_t i = 0; i < 3; i++) {
         char command[] = "PTTL s";

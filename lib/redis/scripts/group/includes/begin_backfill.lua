@@ -1,7 +1,8 @@
 -- begin_backfill(): the part of join.lua that plans the copy (backfill.lua) for a group that was missing.
 --
---@reads channel, group, history, is_after, key_option, known_epoch, large, last, latest, listed_groups, locate
---@reads matches, missed, name, now, number_of, prefix, registry, start, state, subscribed, time_of, type_matches, whole
+--@reads channel, group, history, is_after, key_option, known_epoch, last, latest, listed_groups, locate, matches
+--@reads missed, name, now, number_of, prefix, registry, retention, start, state, subscribed, time_of, type_matches
+--@reads whole
 --@assigns gap, guard
 
 -- A deleted group of the same name may still be listed.
@@ -32,12 +33,12 @@ local function begin_backfill()
   if latest then
     --@include group/includes/look_back.lua
     local earlier, newest = look_back(start)
-    if earlier then
-      local reported = gap
-      earlier = locate(earlier)
-      gap = reported -- a history may be shorter than an hour
-      return plan_copy(earlier, newest, ' paced first ' .. whole(number_of(from)))
-    end
+    local reported = gap
+    earlier = earlier and locate(earlier)
+    -- A history may be shorter than an hour, so only a job that was trimmed before its time shows a loss.
+    local is_stored = earlier and is_after(newest, earlier)
+    if is_stored or earlier and now - time_of(newest) >= (tonumber(retention[1]) or math.huge) then gap = reported end
+    if is_stored then return plan_copy(earlier, newest, ' paced first ' .. whole(number_of(from))) end
   end
   if subscribed and start == '0-0' then locate(subscribed) end -- from=all has a gap only from the subscribe call on
   plan_copy(from, last, subscribed and ' paced' or '')

@@ -2,10 +2,10 @@
 -- unless a group of the same name may have run them.
 --
 -- look_back(subscribed): `subscribed` is the position of the subscribe call. Returns the positions between which the
--- earlier jobs are stored, or nothing if there is none.
+-- earlier jobs were stored, or nothing if there is none. Retention may have removed them.
 -- guard: "removed" or "pattern" if that leaves jobs out.
 --
---@reads channel, group, history, is_after, large, last, latest, matches, name, now, prefix, registry, time_of
+--@reads channel, group, history, is_after, last, latest, matches, name, now, prefix, registry, state, time_of
 --@reads type_matches, whole
 --@assigns guard
 
@@ -75,7 +75,7 @@ end
 
 -- Whether a job lies between the positions, or may lie beyond the part that is searched.
 local function has_job(from, to)
-  local room, page = SEARCH_BYTES, tonumber(large or 0) > 0 and 1 or 16
+  local room, page = SEARCH_BYTES, redis.call('HGET', state, 'large') and 1 or 16
   while room > 0 do
     local entries = redis.call('XREVRANGE', history, to, from, 'COUNT', page)
     for _, entry in ipairs(entries) do
@@ -91,10 +91,10 @@ local function look_back(subscribed)
   local from, newest = whole(math.max(now, time_of(last)) - LOOK_BACK_MS) .. '-0', newest_job()
   if not (newest and is_after(newest, from) and is_after(subscribed, from)) then return end
   local oldest = redis.call('XRANGE', history, '-', '+', 'COUNT', 1)[1]
-  if not oldest or is_after(oldest[1], newest) then return end
+  local is_stored = oldest and not is_after(oldest[1], newest)
   local upto, why = find_predecessor(subscribed)
   if is_after(upto, from) then
-    guard = has_job(from, is_after(upto, newest) and newest or upto) and why
+    guard = is_stored and has_job(from, is_after(upto, newest) and newest or upto) and why
     from = upto
   end
   if is_after(newest, from) and is_after(subscribed, from) then return from, newest end

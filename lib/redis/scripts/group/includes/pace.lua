@@ -6,7 +6,8 @@
 
 --@include includes/memory_use.lua
 local WINDOW, WINDOW_BYTES, BLOCKED_BYTES = 512, 4194304, 8388608 -- of waiting jobs
-local EMPTY_SERVER = 1048576 -- see fit_memory.lua
+local LOOK_BACK_BYTES = 16777216
+local HOLD_MS = 7 * 86400000 -- see holds.lua
 
 -- The age of a position, and the number and the memory (append_memory.lua) of the events after it.
 local function measure_history(position)
@@ -27,21 +28,23 @@ end
 
 -- The default size shrinks to a quarter of maxmemory while memory is short (fit_memory.lua). Returns the part of that
 -- limit or of maxmemory that is used, whichever is less. A copy costs memory until its originals are trimmed, so the
--- result is 0 while the events before the position take more than the free memory.
+-- result is 0 while the events before the position take more than the free memory and a sixteenth of maxmemory.
 local function memory_used(position, bytes)
   local in_use, most = memory_use()
-  if not in_use or most < EMPTY_SERVER or measure_all(position)[3] - bytes > most - in_use then return 0 end
+  if not in_use or measure_all(position)[3] - bytes > math.max(most - in_use, most / 16) then return 0 end
   return math.min(in_use / most, bytes / (most / 4))
 end
 
 -- The largest part of a history limit, in billionths, that the events after a position use. A service's defaults begin
 -- with "+". A guest's, which begin with "?", yield to the limits of services, and these are at least what the history
--- holds.
+-- holds. An age limit that is not set spares the events after the copy's hold. If another bus's trimming is already
+-- waiting for the copy (owed.lua), the whole limit is used.
 local function retention_used(position)
+  if number_of(position) < (tonumber(redis.call('HGET', state, 'overdue')) or 0) then return 1e9 end
   local amounts, held = measure_history(position), nil
   local most = string.find(retention[3], '^[+?]') and memory_used(position, amounts[3]) or 0
   for i, amount in ipairs(amounts) do
-    local allowed = tonumber(retention[i])
+    local allowed = i == 1 and string.find(retention[i], '^[+?]') and HOLD_MS or tonumber(retention[i])
     if not allowed then
       held = held or measure_all(position)
       allowed = math.max(tonumber(string.sub(retention[i], 2)), held[i])
@@ -73,18 +76,25 @@ local function count_copies(counts, newest_copy)
   return older < WINDOW and math.min(counts.pending, older + counts.retrying) or counts.pending
 end
 
+-- Most look-backs are small. They end at once, and publishers then serve the group directly.
+local function is_small(total)
+  local in_use, most = memory_use()
+  return bytes_of(total, total) < math.min(LOOK_BACK_BYTES, in_use and (most - in_use) / 4 or math.huge)
+end
+
 -- Returns how many jobs a paced copy may add, and how many waiting jobs count towards WINDOW_BYTES.
 --
 -- Jobs that are blocked, by a retry or their key, and live jobs could fill the window for ever. So another window
 -- follows whenever the members have taken all the copies that they can, unless BLOCKED_BYTES are blocked. Copies
 -- take at most half of what live jobs leave of a backlog limit. A full Redis gets copies only for stalled members.
--- An urgent copy obeys only these last two rules.
-local function measure_room(newest_copy, is_urgent)
+-- An urgent copy obeys only these last two rules, and so does a look-back while its backlog is small.
+local function measure_room(newest_copy, is_urgent, looks_back)
   local length = redis.call('XLEN', stream)
   local counts = figures(stream, length, consumers(stream, redis.call), line)
   local total, most_jobs = counts.waiting + counts.in_flight, tonumber(redis.call('HGET', registry, limit))
   local share = math.ceil((most_jobs or math.huge) / 2)
   local most = math.min(WINDOW + 2 * counts.in_flight, share)
+  is_urgent = is_urgent or looks_back and is_small(total)
   if is_urgent and not is_full and share - total >= most / 8 then return share - total end
   local room, needs_more = most - total, is_stalled(counts, length)
   if is_full and not needs_more then return 0 end

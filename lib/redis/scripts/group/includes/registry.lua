@@ -12,7 +12,7 @@ local function fields_of_group(name, channel)
          '(removed) ' .. suffix, '(ttl) ' .. suffix, '(begun) ' .. suffix
 end
 
--- The field (ttl) is "TTL" or "TTL.LEAD": a group with a large backlog is removed LEAD ms before its end. Returns both.
+-- The field (ttl) is "TTL" or "TTL.LEAD": a group may be removed LEAD ms before its end (forget.lua). Returns both.
 local function split_ttl(text)
   local ttl, lead = string.match(text or '', '^(%d+)%.?(%d*)$')
   return tonumber(ttl or ''), tonumber(lead or '') or 0

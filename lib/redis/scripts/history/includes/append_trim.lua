@@ -3,7 +3,7 @@
 --
 -- trim_history() changes `bytes` and `cut` (append_memory.lua).
 --
---@reads before, bundles, is_counted, is_full, max_bytes, max_events, ms, n, now, state, stream
+--@reads before, bundles, fields, is_counted, is_full, max_bytes, max_events, ms, n, now, state, stream
 --@assigns bytes, cut, part_ends
 
 local has_bundles = bundles and bundles.exist()
@@ -13,6 +13,18 @@ local function is_default(limit) return string.byte(limit) == 43 end -- "+"
 local most_events = max_events
 if is_default(max_events) then
   most_events, part_ends = 4 * max_events, part_ends or n - n % (16 * math.ceil(max_events / 512)) > before
+end
+
+-- `kept` is the number of events that groups have yet to copy.
+local kept, stop = 0, nil
+if fields[STATE.owed] then
+  --@include includes/ids.lua
+  --@include history/includes/holds.lua
+  --@include history/includes/first_after.lua
+  --@include history/includes/owed.lua
+  local owed = find_owed(now + 0, fields[STATE.owed])
+  kept, stop = n - (owed or n), function(upto) return stop_at_owed(upto, owed) end
+  stop(n - most_events)
 end
 
 local function number_before_first()
@@ -34,12 +46,13 @@ end
 -- n - cut entries can follow it. Without LIMIT 0, XTRIM ~ stops after 100 nodes.
 local function trim_by_length(is_too_large)
   local length = is_too_large and math.max(0, math.min(most_events, n - cut)) or most_events
-  redis.pcall('XTRIM', stream, 'MAXLEN', '~', string.format('%.0f', length), 'LIMIT', '0')
+  local step = is_too_large and '0' or '100000'
+  redis.pcall('XTRIM', stream, 'MAXLEN', '~', string.format('%.0f', math.max(length, kept)), 'LIMIT', step)
 end
 
 -- Trims up to the end of a part.
 local function trim_by_position(from, parts)
-  local upto, found = math.max(cut, n - most_events), nil
+  local upto, found = math.min(math.max(cut, n - most_events), n - kept), nil
   for _, part in ipairs(parts) do
     if part.last <= upto and part.ms ~= '' then found = part end
   end
@@ -59,6 +72,9 @@ local function trim_history()
     if is_default(max_bytes) or is_default(max_events) then
       --@include history/includes/append_defaults.lua
     end
+    -- A step must outrun the publishers, and with bundles reach the end of a part.
+    local step = step_for(parts, 2 * bytes + (has_bundles and parts[1] and parts[1].size or 0))
+    upto = math.min(stop and stop(upto) or upto, step)
     is_too_large = upto > math.max(from, 0)
     if is_too_large then cut = string.format('%.0f', upto) end
     if part_ends then save_parts(from, parts) end

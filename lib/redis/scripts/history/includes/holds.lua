@@ -1,5 +1,5 @@
 -- A hold is a copy of a checkpoint in the history's state. The default limits spare the events after the oldest hold
--- that was in use within HOLD_MS. The state has
+-- that was in use within twice HOLD_MS, each for up to HOLD_MS. The state has
 --   hold NAME   "position time": a checkpoint, and when it was last in use (write_hold.lua)
 --   held        "position due": the oldest hold, and when to search for it again; "-" if there is none. Checkpoints
 --               advance, so an outdated value only spares more
@@ -23,7 +23,7 @@ local function search_holds(time)
     if page.err then return '0-0', 0 end
     for i = 1, #page[2], 2 do
       local position, used = string.match(page[2][i + 1], '^(%d+%-%d+) (%d+)$')
-      if not used or time - used > HOLD_MS then
+      if not used or time - used > 2 * HOLD_MS then
         redis.pcall('HDEL', state, page[2][i])
       elseif not found or is_after(found, position) then
         found = position

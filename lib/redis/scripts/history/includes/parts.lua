@@ -7,6 +7,8 @@
 --   entries were not counted. In that case, or with `measures`, the sizes are corrected with MEMORY USAGE.
 -- cut_for(parts, bytes): the number up to which entries must go to free that much, or 0.
 -- bytes_upto(parts, number): the size of the entries up to this number.
+-- step_for(parts, least): the number up to which one call may trim, so that it does not block Redis. That frees 64 MiB,
+--   or `least` bytes if that is more.
 --
 --@reads stream
 
@@ -50,3 +52,5 @@ local function bytes_upto(parts, upto)
   end
   return sum
 end
+
+local function step_for(parts, least) return cut_for(parts, math.max(67108864, least)) end
