@@ -10,6 +10,8 @@ $(LIMIT_PROGRAMS:%=$(B)/%): $(B)/%: $(B)/tests/limits/%.o $(addprefix $(B)/tests
 		$(HARNESS) $(B)/libevbus-test.a $(B)/libevbus.a
 	$(call say,LD)$(TEST_LINK) -o $@ $(MODULE_REQUIRE) $^ $(LUA_LIBS) $(TEST_LIBS)
 
+$(B)/limit_months: | $(B)/clock_ahead.so
+
 check-limits: | $(AFTER_DEPS)
 	+@$(MAKE_ALL) $(if $V,,-s) $(if $(filter $(LIMIT_SCRIPTS),$(LIMIT_CASES)),all) \
 		$(if $(filter limit_gateway/%,$(LIMIT_CASES)),gateway) \
