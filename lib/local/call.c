@@ -24,14 +24,17 @@ static int call_staged(evbus_sub *sub, evbus_event *event, void *user)
     if (event->exchange)
         evb_overload_note_start(&sub->overload, event);
     evb_sub_note_return(0);
-    int rc = sub->extra->handler(sub, call.view ? call.view : event, user);
+    struct evb_thread *thread = evb_thread_known; /* the caller has made it */
+    thread->published = 0;
+    int rc = call.returned = sub->extra->handler(sub, call.view ? call.view : event, user);
+    call.returns_published = rc > 0 && rc == thread->published;
     evb_sub_note_return(rc);
     bool deferred = rc == EVBUS_LATER && sub->source == EVB_SOURCE_GROUP;
     struct evb_result result = {.answer = EVB_ANSWER_NONE, .delay_ms = -1};
     if (!deferred)
         result.answer = rc == 0 ? EVB_ANSWER_HANDLED : EVB_ANSWER_FAILED;
     if (sub->extra->retry)
-        sub->extra->retry->take_answer(&call, rc, &result);
+        sub->extra->retry->take_answer(&call, &result);
     evb_call_end(&call, &result);
     /* "delivered" counts return values, whatever the outcome of the job. */
     if (sub->source == EVB_SOURCE_GROUP && result.answer != EVB_ANSWER_FAILED)

@@ -14,6 +14,10 @@ struct evb_call {
     bool is_expired; /* a request whose requester no longer waits */
     bool is_skipped; /* at an operator's request; set after the stages have begun */
 
+    /* after a handler function has returned */
+    int returned;
+    bool returns_published; /* that is the result of its last publish call, which has succeeded */
+
     /* written by stages */
     evbus_event *view; /* ref: what the handler gets instead of `event`, or NULL */
     void *claim;       /* borrowed: the claim stage's */

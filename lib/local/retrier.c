@@ -45,7 +45,7 @@ struct attempts {
     unsigned interruptions; /* the retrier's `interruptions` when the call began */
     bool is_final;          /* the bus is closing, and no successor could get the event */
     bool is_excused;        /* the last failure was for lack of room */
-    bool is_positive;       /* the handler has returned a positive value, which causes no retry */
+    bool returns_published; /* the handler has returned a publish result: no retry follows */
 
     /* under the lock of `retrier` */
     struct evb_node failing;
@@ -205,7 +205,7 @@ static void begin_call(struct evb_call *call)
     pthread_mutex_lock(&attempts->retrier->lock);
     attempts->is_open = !call->sub->extra->explicit;
     attempts->answer.answer = EVB_ANSWER_NONE;
-    attempts->is_positive = false;
+    attempts->returns_published = false;
     pthread_mutex_unlock(&attempts->retrier->lock);
 }
 
@@ -215,7 +215,7 @@ static void cancel_call(const struct evb_call *call)
         stop_failing(attempts_of(call->event));
 }
 
-static void take_answer(const struct evb_call *call, int rc, struct evb_result *result)
+static void take_answer(const struct evb_call *call, struct evb_result *result)
 {
     struct attempts *attempts = attempts_of(call->event);
     if (!attempts)
@@ -225,7 +225,8 @@ static void take_answer(const struct evb_call *call, int rc, struct evb_result *
     if (attempts->answer.answer != EVB_ANSWER_NONE)
         *result = attempts->answer;
     else /* a handler that ends with `return evbus_publish(...)` would publish for ever */
-        attempts->is_positive = rc > 0 && !attempts->retrier->plan.retries_positive;
+        attempts->returns_published =
+            call->returns_published && !attempts->retrier->plan.retries_published;
     pthread_mutex_unlock(&attempts->retrier->lock);
 }
 
@@ -277,7 +278,7 @@ static int64_t judge_failure(struct attempts *attempts, struct evb_call *call,
         call->outcome = EVB_ANSWER_NOT_CALLED;
         return NO_ROOM_MS;
     }
-    bool is_retried = has_retry(attempts) && !result->permanent && !attempts->is_positive;
+    bool is_retried = has_retry(attempts) && !result->permanent && !attempts->returns_published;
     note_failure(attempts, call->event, result->reason, is_retried);
     if (!is_retried)
         return -1;

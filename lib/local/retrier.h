@@ -14,7 +14,7 @@ struct evb_retry_plan {
     int64_t delay_ms;   /* before the first one */
     int64_t longest_ms; /* where the delay stops doubling */
     bool has_jitter;
-    bool retries_positive; /* also retries after a positive return value of the handler */
+    bool retries_published; /* also retries a handler that has returned a publish call's result */
 };
 
 struct evb_retrier {

@@ -266,25 +266,48 @@ static int fail_at_number(evbus_event *event)
     return fails ? -1 : 0;
 }
 
-/* Like a handler that ends with `return evbus_publish(...)`. */
-static int return_positive(evbus_event *event)
+static int return_publish_result(evbus_event *event)
 {
     project(event);
-    return evbus_event_attempt(event) == 1 ? 2 : 0;
+    return evbus_event_attempt(event) == 1 ? evbus_publish(publisher, "booked", NULL) : 0;
 }
 
-START_TEST(positive_result_is_retried_only_with_the_option)
+START_TEST(publish_result_is_retried_only_with_the_option)
 {
     struct process process;
     bool has_option = _i % 2;
     begin();
-    work = return_positive;
+    work = return_publish_result;
     start(&process, &kinds[_i / 2], has_option ? "retries=forever" : "", "1ms");
     publish(1, 3, "a");
     expect_count(&process.calls, has_option ? 6 : 3, SOON);
     stop(&process);
     ck_assert_int_eq(written, 3);
     ck_assert_int_eq(duplicates, has_option ? 3 : 0);
+    end();
+}
+END_TEST
+
+/* The code is also the result of the previous call's publishing, which does not count. */
+static int return_error_code(evbus_event *event)
+{
+    static int code = 1;
+    if (evbus_event_attempt(event) == 1)
+        return code;
+    code = evbus_publish(publisher, "booked", NULL);
+    return project(event);
+}
+
+START_TEST(positive_error_code_is_retried)
+{
+    struct process process;
+    begin();
+    work = return_error_code;
+    start(&process, &kinds[_i], "", "1ms");
+    publish(1, 3, "a");
+    expect_count(&written, 3, SOON);
+    stop(&process);
+    ck_assert_int_eq(process.calls, 6);
     end();
 }
 END_TEST
@@ -888,7 +911,8 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "no_room", lack_of_room_uses_no_retry, 120, KINDS);
     suite_add_loop(suite, "lead", other_keys_continue_for_a_bounded_number_of_events, 120, 2);
     suite_add_loop(suite, "not_retried", polls_and_requests_are_not_retried, 120, 2);
-    suite_add_loop(suite, "positive", positive_result_is_retried_only_with_the_option, 120, 8);
+    suite_add_loop(suite, "positive", publish_result_is_retried_only_with_the_option, 120, 8);
+    suite_add_loop(suite, "error_code", positive_error_code_is_retried, 120, 4);
     suite_add_loop(suite, "polls", polls_continue_while_an_event_waits_for_a_retry, 120, 4);
     suite_add(suite, "batch", batch_stays_whole_and_later_events_wait_for_its_retry, 120);
     suite_add(suite, "slow_key", slow_event_does_not_limit_other_keys, 120);
