@@ -352,6 +352,9 @@ static void end_call(struct evb_call *call, const struct evb_result *result)
         evb_input_close(evb_event_input(call->event));
     call->redelivered =
         atomic_load(&call->sub->state) != EVB_SUB_LIVE || evb_sub_is_spent(call->sub);
+    /* A handler that ends with `return evbus_publish(...)` would go on publishing. */
+    ((struct evb_claim *)call->claim)->may_persist =
+        call->returned <= 0 && !result->permanent && !evb_event_is_request(call->event);
     if (call->is_expired && !returned)
         leave_call(call->claim, EVB_CLAIM_ENDED, EVB_CLAIM_EXPIRED);
     else if (returned && !call->redelivered)
@@ -500,21 +503,23 @@ struct evb_claim *evb_claim_take(struct evb_claim_sub *claims, struct evb_node *
 }
 
 /* Lock held. */
-static struct evb_claim *next_due(struct evb_claim_sub *claims)
+static struct evb_claim *next_due(struct evb_claim_sub *claims, bool with_retries)
 {
     struct evb_claim *next = NULL;
     for (int level = 0; level < EVB_CLAIM_LEVELS; level++) {
         struct evb_node *list = &claims->waiting[level];
-        if (!evb_list_empty(list) && (!next || claim_of(list->next)->due_ms < next->due_ms))
-            next = claim_of(list->next);
+        struct evb_claim *first = evb_list_empty(list) ? NULL : claim_of(list->next);
+        if (first && (with_retries || first->tries == 0) && (!next || first->due_ms < next->due_ms))
+            next = first;
     }
     return next;
 }
 
-struct evb_claim *evb_claim_take_due(struct evb_claim_sub *claims, int64_t now_ms)
+struct evb_claim *evb_claim_take_due(struct evb_claim_sub *claims, int64_t now_ms,
+                                     bool with_retries)
 {
     lock(claims);
-    struct evb_claim *claim = next_due(claims);
+    struct evb_claim *claim = next_due(claims, with_retries);
     if (claim && claim->due_ms > now_ms)
         claim = NULL;
     if (claim)
@@ -526,7 +531,7 @@ struct evb_claim *evb_claim_take_due(struct evb_claim_sub *claims, int64_t now_m
 int64_t evb_claim_next_due_ms(struct evb_claim_sub *claims)
 {
     lock(claims);
-    const struct evb_claim *next = next_due(claims);
+    const struct evb_claim *next = next_due(claims, true);
     int64_t due_ms = next ? next->due_ms : INT64_MAX;
     unlock(claims);
     return due_ms;

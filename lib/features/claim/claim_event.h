@@ -51,6 +51,7 @@ struct evb_claim {
     evbus_event *given; /* ref: what the handler last got, an input unless `unclaimed`; or NULL */
     int64_t until_ms;   /* the lease holds so long; CLOCK_BOOTTIME, like all times here */
     int rc;             /* ENDED: 0, EVB_CALL_FAILED, EVB_CALL_NONE, or one of the two above */
+    bool may_persist;   /* ENDED with a failure: an outage would explain it */
 
     /* loop only */
     struct evb_key_lease lease;
@@ -63,8 +64,12 @@ struct evb_claim {
     bool seen;                    /* somebody else had it in progress */
     bool returned;                /* SETTLING: released unstarted; it becomes FRESH again */
     bool lacked_room;             /* its last run did, and is to be repeated */
+    bool is_excused;              /* its last run lost its follow-ups, which uses no attempt */
     bool lapsed;
     int level, tries;
+    int64_t first_failure_ms;
+    /* The subscription's `successes` after its previous attempt, and before its latest. */
+    uint64_t successes_after, successes_before;
 };
 
 struct evb_claim_sub {
@@ -80,6 +85,7 @@ struct evb_claim_sub {
     struct evb_job job;     /* takes a reference to the subscription with it */
     struct evb_node node;   /* loop only: among the bus's, which holds a reference then */
     int64_t complained_ms;  /* loop only */
+    uint64_t successes;     /* loop only: handler calls that have succeeded */
     int64_t returned_count; /* loop only: claims that are `returned` */
     struct evb_node settling[EVB_SETTLE_LISTS]; /* loop only */
     struct evb_key_batch batch;                 /* loop only */
@@ -135,8 +141,10 @@ void evb_claim_refill(struct evb_claim_sub *claims, bool all);
  * `settling`; what waits elsewhere may be gone once it is out of the lock. NULL: none. */
 struct evb_claim *evb_claim_take(struct evb_claim_sub *claims, struct evb_node *list,
                                  enum evb_claim_state state);
-/* The same with the first that waits, if it is due: ASKED. */
-struct evb_claim *evb_claim_take_due(struct evb_claim_sub *claims, int64_t now_ms);
+/* The same with the first that waits, if it is due: ASKED. Those that have failed here count only
+ * `with_retries`. */
+struct evb_claim *evb_claim_take_due(struct evb_claim_sub *claims, int64_t now_ms,
+                                     bool with_retries);
 int64_t evb_claim_next_due_ms(struct evb_claim_sub *claims); /* INT64_MAX: none waits */
 enum evb_claim_state evb_claim_state_of(const struct evb_claim *claim);
 void evb_claim_set_until(struct evb_claim *claim, int64_t until_ms);

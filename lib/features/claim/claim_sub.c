@@ -14,7 +14,8 @@
 enum { AHEAD = 64 };
 enum { FIRST_MS = 40 };                /* looked at again after 40, 80, ... 5120 ms */
 enum { PASSING_LEVEL = 3 };            /* when Redis will not right now: 320 ms */
-enum { TRIES_MAX = 3, TRY_LEVEL = 4 }; /* of one event whose handler fails: after 1.3, 2.6 s */
+enum { TRIES_MIN = 3, TRY_LEVEL = 4 }; /* of a failing event: after 1.3, 2.6, 5.1, 5.1... s */
+enum { TRIES_MS = 3600000 };           /* the longest outage of a handler that they outlast */
 enum { PACE_MS = 250 }; /* between two checks of a window that has grown, or of a pause */
 
 static struct evb_claim_sub *sub_of(const struct evb_node *node)
@@ -121,11 +122,28 @@ static void wait(struct evb_claim *claim, int level, int64_t left_ms)
     evb_claim_move(claim, EVB_CLAIM_WAITING);
 }
 
+/* True: the event is tried again. Only another event's success shows that this one is at fault,
+ * rather than something that the handler needs. */
+static bool count_failure(struct evb_claim *claim)
+{
+    const struct evb_claim_sub *claims = claim->claims;
+    int64_t now_ms = evb_clock_boot_ms();
+    bool fails_alone = claim->successes_before != claim->successes_after;
+    claim->successes_after = claims->successes;
+    if (claim->tries++ == 0)
+        claim->first_failure_ms = now_ms;
+
+    return claim->tries < TRIES_MIN ||
+           (claim->may_persist && !fails_alone &&
+            now_ms - claim->first_failure_ms < evb_min(TRIES_MS, claims->keep_ms));
+}
+
 /* The handler has ended, and no lease is held. */
 static void retry_or_finish(struct evb_claim *claim)
 {
-    claim->unclaimed = false;
-    if (claim->rc == EVB_CALL_FAILED && ++claim->tries < TRIES_MAX)
+    bool is_retried = claim->rc == EVB_CALL_FAILED && (claim->is_excused || count_failure(claim));
+    claim->unclaimed = claim->is_excused = false;
+    if (is_retried)
         wait(claim, TRY_LEVEL + claim->tries, -1);
     else
         evb_claim_finish(claim, claim->rc != EVB_CALL_NONE);
@@ -168,7 +186,7 @@ static void finish_awaiting(struct evb_claim *claim, bool safe)
     evb_input_cancel(claim->given->input);
     if (!safe) {
         claim->rc = EVB_CALL_FAILED;
-        claim->tries--;
+        claim->is_excused = true;
     }
     settle(claim, safe ? EVB_KEY_LEASE_DONE : EVB_KEY_LEASE_RELEASE);
 }
@@ -205,6 +223,7 @@ static void take_result(struct evb_claim *claim)
         else /* what is asked for stays until the answer: what waits may give way */
             evb_claim_move(claim, EVB_CLAIM_ASKED);
     } else if (claim->rc == 0) {
+        claim->claims->successes++;
         complete_when_safe(claim);
     } else if (claim->unclaimed && claim->lease.verb == EVB_KEY_LEASE_NONE) {
         retry_or_finish(claim);
@@ -220,6 +239,7 @@ static void take_result(struct evb_claim *claim)
 static void hand_over(struct evb_claim *claim, int64_t until_ms)
 {
     struct evb_claim_sub *claims = claim->claims;
+    claim->successes_before = claims->successes;
     if (evb_claim_hand_over(claim, until_ms))
         return;
     claim->unclaimed = false;
@@ -475,18 +495,18 @@ static bool ask_for(struct evb_claim *claim)
     return false;
 }
 
-/* The next event that is due or new, if the window has room; it becomes ASKED. After a pause that
- * found no room, new ones go first: they may not need it. */
+/* The next event that is due or new, if the window has room; it becomes ASKED. New ones go before
+ * retries, and after a pause that found no room before all others: they may not need it. */
 static struct evb_claim *take_next(struct evb_claim_sub *claims, int64_t now_ms)
 {
     if (!has_room(claims))
         return NULL;
     struct evb_claim *claim = NULL;
-    if (atomic_load(&claims->sub->extra->flow->is_stuck))
-        claim = evb_claim_take(claims, &claims->fresh, EVB_CLAIM_ASKED);
+    if (!atomic_load(&claims->sub->extra->flow->is_stuck))
+        claim = evb_claim_take_due(claims, now_ms, false);
     if (!claim)
-        claim = evb_claim_take_due(claims, now_ms);
-    return claim ? claim : evb_claim_take(claims, &claims->fresh, EVB_CLAIM_ASKED);
+        claim = evb_claim_take(claims, &claims->fresh, EVB_CLAIM_ASKED);
+    return claim ? claim : evb_claim_take_due(claims, now_ms, true);
 }
 
 static bool is_left_to_successor(const struct evb_claim *claim)

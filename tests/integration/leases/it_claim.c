@@ -437,7 +437,7 @@ static int fail_always(evbus_sub *sub, evbus_event *event, void *user)
     return -1;
 }
 
-/* One that fails lets the other have it; alone it tries three times. */
+/* One that fails lets the other have it; alone it goes on trying. */
 START_TEST(failing)
 {
     atomic_int failures = 0;
@@ -446,19 +446,12 @@ START_TEST(failing)
     claiming(two, "claim=c", recorder_handle, &seen);
     publish_many(two, 1, 100);
     expect_once(100);
-    ck_assert_int_le(atomic_load(&failures), 300);
     bus_unsubscribe(bad);
 
     atomic_store(&failures, 0);
     bus_subscribe(one, "alone", "claim=alone", fail_always, &failures);
     bus_publish(one, "alone", NULL);
-    expect_count(&failures, 3, SOON);
-    struct wait wait = wait_for(SOON);
-    while (
-        server_command(server, "EVAL %s 0", "return #redis.call('KEYS', 'evbus:claim:*alone:*')") &&
-        wait_more(&wait))
-        ;
-    ck_assert_int_eq(atomic_load(&failures), 3);
+    expect_count(&failures, 2, SOON);
     end();
 }
 END_TEST

@@ -16,7 +16,7 @@ static int on_claimed(evbus_sub *one, evbus_event *event, void *user)
     (void)one;
     (void)user;
     tell("%s ", evbus_event_type(event));
-    return rc;
+    return strcmp(evbus_event_type(event), "t.good") == 0 ? 0 : rc;
 }
 
 static void claim(const char *options)
@@ -138,7 +138,7 @@ START_TEST(order)
     ck_assert_ptr_eq(evb_claim_take(claims, &claims->fresh, EVB_CLAIM_PARKED), b);
     evb_claim_unpark(claims);
     ck_assert_int_eq(evb_claim_state_of(a), EVB_CLAIM_FRESH);
-    ck_assert_ptr_null(evb_claim_take_due(claims, INT64_MAX));
+    ck_assert_ptr_null(evb_claim_take_due(claims, INT64_MAX, true));
     ck_assert_int_eq(evb_claim_next_due_ms(claims), INT64_MAX);
     char last[] = "t.c ";
     await(last);
@@ -215,20 +215,81 @@ START_TEST(in_progress)
 }
 END_TEST
 
-/* It is released, tried here three times in all, and let go. */
-START_TEST(fails)
+static bool is_idle(void *claims)
 {
-    char release[] = "release evbus:claim:c:t.a", thrice[] = "t.a t.a t.a ";
+    return evb_claim_is_empty(claims);
+}
+
+/* Ends the delays as a clock would. */
+static void await_failures(int count)
+{
+    char failed[20];
+    struct evb_claim_sub *claims = evb_claim_sub_of(sub);
+    snprintf(failed, sizeof failed, "failed=%d", count);
+    for (int level = 0; level < EVB_CLAIM_LEVELS; level++)
+        EVB_LIST_EACH(&claims->waiting[level], node)
+            evb_container(node, struct evb_claim, node)->due_ms = 1;
+    evb_claim_post(claims);
+    await_stat(failed);
+}
+
+static struct evb_claim *fail_until(int count)
+{
+    struct evb_claim_sub *claims = evb_claim_sub_of(sub);
+    for (int done = (int)evbus_stat(bus, "failed"); done < count; done++) {
+        await_failures(done + 1);
+        ck_assert(run_until(base, is_waiting, claims, suite_patience(10000)));
+    }
+    ck_assert_str_eq(value_of("evbus:claim:c:t.a"), "");
+    return evb_container(claims->waiting[EVB_CLAIM_LEVELS - 1].next, struct evb_claim, node);
+}
+
+static void expect_last_failure(int count)
+{
+    await_failures(count);
+    ck_assert(run_until(base, is_idle, evb_claim_sub_of(sub), suite_patience(10000)));
+    ck_assert_int_eq(evbus_sub_stat(sub, "failed"), count);
+    ck_assert_str_eq(value_of("evbus:claim:c:t.a"), "");
+}
+
+START_TEST(fails_until_another_event_succeeds)
+{
+    char handled[] = "done evbus:claim:c:t.good";
     rc = -1;
     publish_id("t.a");
-    await_call(release);
-    ck_assert_str_eq(value_of("evbus:claim:c:t.a"), "");
-    await(thrice);
-    run_for(base, 20);
-    expect("t.a t.a t.a ");
-    ck_assert_str_eq(value_of("evbus:claim:c:t.a"), "");
-    ck_assert_int_eq(evbus_sub_stat(sub, "failed"), 3);
-    ck_assert_int_eq(evbus_sub_stat(sub, "queued"), 0);
+    fail_until(5);
+    publish_id("t.good");
+    await_call(handled);
+    expect_last_failure((int)evbus_stat(bus, "failed") + 1);
+}
+END_TEST
+
+START_TEST(fails_for_an_hour)
+{
+    rc = -1;
+    publish_id("t.a");
+    fail_until(3)->first_failure_ms -= 3600000;
+    expect_last_failure(4);
+}
+END_TEST
+
+START_TEST(positive_result_has_three_attempts)
+{
+    rc = 1;
+    publish_id("t.a");
+    fail_until(2);
+    expect_last_failure(3);
+}
+END_TEST
+
+START_TEST(new_event_goes_before_a_retry)
+{
+    rc = -1;
+    publish_id("t.a");
+    fail_until(3)->due_ms = 1;
+    publish_id("t.good");
+    await_failures(4);
+    expect("t.a t.a t.a t.good t.a ");
 }
 END_TEST
 
@@ -337,7 +398,7 @@ END_TEST
 START_TEST(fails_during_an_outage)
 {
     char once[] = "t.a ", thrice[] = "t.a t.a t.a ";
-    rc = -1;
+    rc = 1; /* has three attempts */
     scripted_listen(server, false);
     scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
     await_mode(EVBUS_MODE_DEGRADED);
@@ -661,7 +722,10 @@ int main(void)
     tcase_add_test(tests, wins);
     tcase_add_test(tests, done_elsewhere);
     tcase_add_test(tests, in_progress);
-    tcase_add_test(tests, fails);
+    tcase_add_test(tests, fails_until_another_event_succeeds);
+    tcase_add_test(tests, fails_for_an_hour);
+    tcase_add_test(tests, positive_result_has_three_attempts);
+    tcase_add_test(tests, new_event_goes_before_a_retry);
     tcase_add_loop_test(tests, fails_during_an_outage, 0, 2);
     tcase_add_test(tests, answer_is_lost);
     tcase_add_test(tests, done_is_lost);
