@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/recover.h"
+#include "bus/letters.h"
 #include "event/resent.h"
 #include "features/group/group_dead_letter.h"
 #include "features/replay/replay.h"
@@ -56,18 +57,13 @@ static bool wants_letter(const struct evb_group *group, const evbus_event *lette
            evb_dead_suffixes(letter->type.ptr) < EVB_DEAD_GENERATIONS;
 }
 
-static bool is_letter(const evbus_event *event)
-{
-    return evb_dead_suffixes(event->type.ptr) > 0 && evbus_event_attr(event, "dead.group");
-}
-
 /* Notes the position of an event that belongs to the group. True: the group lacks it. */
 static bool examine(struct evb_feed *feed, const evbus_event *event)
 {
     const char *text = evbus_event_position(event);
     struct evb_position position;
     if (!text || !event->node.ptr || !evb_position_read(text, strlen(text), &position) ||
-        (is_letter(event) && !wants_letter(feed->group, event)))
+        (evb_event_is_letter(event) && !wants_letter(feed->group, event)))
         return false;
     feed->seen = position;
     return evb_position_compare(position, feed->at) > 0;

@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "bus/receive.h"
 #include "event/match.h"
+#include "bus/letters.h"
 
 enum { LONGEST_MS = 2000 };
 
@@ -42,7 +43,9 @@ static bool is_skipped(const struct evb_replay *replay, struct evb_position at,
         return true;
     evbus_event *event; /* the bus's dead letters have another node id */
     evb_receive_decode_entry(replay->part, at, channel, envelope, &event);
-    bool skipped = event && !evb_sub_wants(sub, EVB_FROM_REDIS | evb_receive_from_self(bus, event));
+    bool skipped =
+        event && (evb_sub_skips_event(sub, event) ||
+                  !evb_sub_wants(sub, EVB_FROM_REDIS | evb_receive_from_self(bus, event)));
     evbus_event_unref(event);
     return skipped;
 }

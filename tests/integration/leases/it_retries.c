@@ -517,6 +517,54 @@ START_TEST(polls_continue_while_an_event_waits_for_a_retry)
 }
 END_TEST
 
+/* ---- dead letters of groups ---- */
+
+static int fail_job(evbus_sub *, evbus_event *, void *)
+{
+    return -1;
+}
+
+static int count_letters(evbus_sub *, evbus_event *event, void *counts)
+{
+    atomic_fetch_add((atomic_int *)counts + !!evbus_event_attr(event, "dead.group"), 1);
+    return 0;
+}
+
+/* The first dead letter is in the history, and the second arrives live. */
+START_TEST(dead_letters_reach_only_patterns_that_ask_for_them)
+{
+    static const struct {
+        const char *pattern;
+        int events, letters;
+    } rows[] = {{"order.>", 3, 0}, {"*.*.dead", 1, 2}, {">", 3, 2}};
+    static atomic_int counts[EVB_COUNT(rows)][2];
+    if (server_skip_in_cluster("durable patterns"))
+        return;
+    begin();
+    must_subscribe(publisher, "order.paid", "group=mail retries=0", fail_job, NULL);
+    must(evbus_publish(publisher, "order.paid", NULL) > 0);
+    expect_stat(publisher, "group_dead", 1, SOON);
+
+    evbus *bus = open_bus("1s", "1h");
+    for (size_t i = 0; i < EVB_COUNT(rows); i++) {
+        char options[40];
+        snprintf(options, sizeof options, "%s=p%zu from=all", _i ? "leader" : "durable", i);
+        must_subscribe(bus, rows[i].pattern, options, count_letters, counts[i]);
+    }
+    expect_count(&counts[0][0], 1, SOON);
+    must(evbus_publish(publisher, "order.paid", NULL) > 0);
+    expect_stat(publisher, "group_dead", 2, SOON);
+    must(evbus_publish(publisher, "order.line.dead", NULL) > 0); /* no dead letter */
+
+    for (size_t i = 0; i < EVB_COUNT(rows); i++) {
+        expect_count(&counts[i][0], rows[i].events, SOON);
+        ck_assert_int_eq(counts[i][1], rows[i].letters);
+    }
+    bus_end(bus);
+    end();
+}
+END_TEST
+
 /* ---- what the default retries leave as it is ---- */
 
 static atomic_int skip_result;
@@ -912,6 +960,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "lead", other_keys_continue_for_a_bounded_number_of_events, 120, 2);
     suite_add_loop(suite, "not_retried", polls_and_requests_are_not_retried, 120, 2);
     suite_add_loop(suite, "positive", publish_result_is_retried_only_with_the_option, 120, 8);
+    suite_add_loop(suite, "letters", dead_letters_reach_only_patterns_that_ask_for_them, 120, 2);
     suite_add_loop(suite, "error_code", positive_error_code_is_retried, 120, 4);
     suite_add_loop(suite, "polls", polls_continue_while_an_event_waits_for_a_retry, 120, 4);
     suite_add(suite, "batch", batch_stays_whole_and_later_events_wait_for_its_retry, 120);
