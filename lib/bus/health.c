@@ -136,6 +136,12 @@ static void check_eviction(const struct evbus *bus, char reason[EVB_REASON_TEXT]
                      "groups: set it to noeviction");
 }
 
+static bool requires_redis(const struct evbus *bus)
+{
+    return evb_config_number(bus->config, EVB_CFG_HEALTH_REQUIRE_REDIS) &&
+           !evb_config_refuses_redis(bus->config);
+}
+
 const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT])
 {
     int mode = atomic_load(&bus->mode);
@@ -150,6 +156,8 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
         evb_bus_away(bus, why);
         snprintf(reason, EVB_REASON_TEXT, "not connected to Redis (%s)", why);
         add_waiting(bus, reason);
+    } else if (!bus->wants_redis && requires_redis(bus)) {
+        snprintf(reason, EVB_REASON_TEXT, "no Redis is configured: set redis.url");
     } else if (evb_bus_refusal(bus, reason) != 0 || lacks_replicas(bus, reason)) {
         add_waiting(bus, reason);
     } else if (evb_spool_fault(bus->spool, reason) == 0) {
@@ -194,8 +202,6 @@ int evbus_ready(const evbus *bus)
 {
     if (evb_bus_check(bus, true) != 0)
         return 0;
-    int mode = atomic_load(&bus->mode);
-    return atomic_load(&bus->state) == EVB_BUS_OPEN &&
-           (mode != EVBUS_MODE_DEGRADED ||
-            !evb_config_number(bus->config, EVB_CFG_HEALTH_REQUIRE_REDIS));
+    bool has_redis = bus->wants_redis && atomic_load(&bus->mode) != EVBUS_MODE_DEGRADED;
+    return atomic_load(&bus->state) == EVB_BUS_OPEN && (has_redis || !requires_redis(bus));
 }

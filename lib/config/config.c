@@ -537,6 +537,7 @@ static bool copy_into(evbus_config *copy, const evbus_config *config)
 {
     copy->files = config->files;
     copy->has_misspelt_variable = config->has_misspelt_variable;
+    memcpy(copy->stray_address, config->stray_address, sizeof copy->stray_address);
     copy->has_unusable_ca = config->has_unusable_ca;
     copy->password_fn = config->password_fn;
     copy->password_user = config->password_user;

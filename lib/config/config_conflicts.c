@@ -314,12 +314,24 @@ static void check_quotes(const evbus_config *config, char *out)
     }
 }
 
+/* An empty redis.url asks for a local bus, too. */
+static void check_stray_address(const evbus_config *config, char *out)
+{
+    if (config->stray_address[0] && !evb_config_wants_redis(config) &&
+        !evb_config_is_local(config) && !config->values[EVB_CFG_REDIS_URL].rank)
+        snprintf(out, WARNING_TEXT,
+                 "%s holds a Redis URL but is not a setting, so the bus would run without Redis: "
+                 "rename it to EVBUS_REDIS_URL, or set bus.mode=local-only",
+                 config->stray_address);
+}
+
 int evb_config_check_sources(const evbus_config *config)
 {
     char text[WARNING_TEXT] = "";
     bool has_server = evb_config_wants_redis(config) && !evb_config_uses_memory(config);
 
     check_shared_switch(config, text);
+    check_stray_address(config, text);
     if (has_server)
         check_downgrade(config, text);
     if (has_server && !evb_config_number(config, EVB_CFG_AUTH_SHARED)) {

@@ -15,6 +15,7 @@
 #include "config/config_value.h"
 #include "config/mistakes.h"
 #include "config/names.h"
+#include "config/url.h"
 #include "config/option.h"
 #include <stdio.h>
 #include <stdlib.h>
@@ -165,6 +166,19 @@ static bool defers_ca_error(const evbus_config *draft, const struct env_layer *l
     return !*layer->prefix || (pem->given && pem->rank / 2 > (int)layer->layer);
 }
 
+/* `docker run --env-file` and systemd keep a comment as a part of the value. A secret may contain
+ * anything, and a name such as "worker #1" does no harm. */
+static int check_comment(enum evb_cfg id, const char *name, const char *value)
+{
+    if (evb_config_rows[id].secret || id == EVB_CFG_BUS_NAME || id == EVB_CFG_GROUP_CONSUMER ||
+        (!strstr(value, " #") && !strstr(value, "\t#")))
+        return 0;
+    return evb_fail(EVBUS_EINVAL,
+                    "%s: holds a comment: move it to a line of its own, or if the '#' is intended, "
+                    "quote the value in a settings file",
+                    name);
+}
+
 static int env_load(evbus_config *draft, const char *const *vars, const struct env_layer *layer,
                     struct evb_buf *foreign)
 {
@@ -182,7 +196,9 @@ static int env_load(evbus_config *draft, const char *const *vars, const struct e
         while (value) {
             struct evb_cfg_source source = {layer->layer, name, name, is_alias};
             char text[32];
-            int error = evb_config_load_value(draft, id, &source, in_unit(id, name, value, text));
+            int error = check_comment(id, name, value);
+            if (!error)
+                error = evb_config_load_value(draft, id, &source, in_unit(id, name, value, text));
             if (error == EVBUS_EINVAL && id == EVB_CFG_TLS_CA_FILE && defers_ca_error(draft, layer))
                 draft->has_unusable_ca = true; /* a later source may still decide on TLS */
             else if (error == EVBUS_EINVAL && !*layer->prefix && is_dispensable(draft, id))
@@ -216,8 +232,10 @@ static int fallbacks_load(evbus_config *draft, const char *const *vars, const ch
         const char *alias = fallbacks[i].alias;
         const char *value = env_by_alias(vars, fallbacks[i].id, prefix, &alias, name);
         struct evb_cfg_source source = {EVB_LAYER_FALLBACK, name, name, true};
-        int error = value ? evb_config_load_value(draft, fallbacks[i].id, &source, value) : 0;
+        int error = value ? check_comment(fallbacks[i].id, name, value) : 0;
 
+        if (value && !error)
+            error = evb_config_load_value(draft, fallbacks[i].id, &source, value);
         if (error == EVBUS_EINVAL)
             foreign_add(foreign);
         else if (error)
@@ -295,6 +313,7 @@ static int unknown_look(evbus_config *draft, const char *const *vars, const char
 
     evb_buf_init(&out);
     draft->has_misspelt_variable = false;
+    draft->stray_address[0] = '\0';
     for (; entry && *entry; entry++) {
         char name[NAME_ROOM];
         const char *value = evb_find_or_end(*entry, '=');
@@ -302,6 +321,8 @@ static int unknown_look(evbus_config *draft, const char *const *vars, const char
         if (strncmp(name, OWN_PREFIX, strlen(OWN_PREFIX)) != 0 || strlen(value) < 2 ||
             is_setting(name, prefix) || is_set_by_others(name, value))
             continue;
+        if (evb_url_names_server(value + 1) && evb_config_guess(name + strlen(OWN_PREFIX)) >= 0)
+            snprintf(draft->stray_address, sizeof draft->stray_address, "%.39s", name);
         if (out.length < UNKNOWN_SHOWN)
             unknown_add(draft, &out, name);
         else

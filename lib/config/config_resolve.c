@@ -258,8 +258,8 @@ static const char *no_redis_warning(const evbus_config *config)
     if (!evb_config_number(config, EVB_CFG_HEALTH_REQUIRE_REDIS) ||
         evb_config_wants_redis(config) || evb_config_is_local(config))
         return NULL;
-    return "health.require.redis=yes, but no Redis is configured, so the process is ready although "
-           "its events stay local: set redis.url (EVBUS_REDIS_URL), or bus.mode=local-only";
+    return "health.require.redis=yes, but no Redis is configured, so the process is not ready: "
+           "set redis.url (EVBUS_REDIS_URL), or bus.mode=local-only";
 }
 
 const char *evb_config_warning(const evbus_config *config, enum evb_cfg_warning which)

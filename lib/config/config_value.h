@@ -41,6 +41,7 @@ struct evbus_config {
     evbus_password_fn password_fn;     /* NULL: the settings have the password */
     void *password_user;               /* borrowed: its argument */
     bool has_misspelt_variable;        /* EVB_WARNING_UNKNOWN suggests a setting */
+    char stray_address[40];            /* a misspelt variable that holds a Redis URL, or "" */
     bool has_unusable_ca;              /* REDIS_TLS_CA is no path; it may hold the PEM text */
     char program[256];                 /* a copy of its name, which can be overwritten */
     /* Owned: what each source alone says about the connection; NULL: nothing. */

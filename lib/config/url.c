@@ -362,6 +362,19 @@ static int parts_take(const char *label, const struct scheme *scheme, const char
     return *tail ? query_take(label, scheme, tail + 1, url, shown) : 0;
 }
 
+static const struct scheme *find_scheme(const char *text)
+{
+    for (size_t i = 0; i < EVB_COUNT(schemes); i++)
+        if (evb_ascii_equal_n(text, schemes[i].mark, strlen(schemes[i].mark)))
+            return &schemes[i];
+    return NULL;
+}
+
+bool evb_url_names_server(const char *text)
+{
+    return find_scheme(text) != NULL;
+}
+
 bool evb_url_is_memory(const char *text)
 {
     static const char allowed[] =
@@ -385,16 +398,13 @@ static int memory_take(const char *label, const char *text, struct evb_url *url)
 
 int evb_url_parse(const char *label, const char *text, struct evb_url *url)
 {
-    const struct scheme *scheme = NULL;
     struct evb_buf shown;
     int error;
 
     *url = (struct evb_url){.port = -1, .db = -1};
     if (evb_ascii_equal_n(text, MEMORY, strlen("memory:")))
         return memory_take(label, text, url);
-    for (size_t i = 0; i < EVB_COUNT(schemes); i++)
-        if (evb_ascii_equal_n(text, schemes[i].mark, strlen(schemes[i].mark)))
-            scheme = &schemes[i];
+    const struct scheme *scheme = find_scheme(text);
     if (!scheme)
         return evb_fail(EVBUS_EINVAL,
                         "%s: a Redis URL begins with redis://, rediss://, unix://, "

@@ -148,6 +148,32 @@ START_TEST(misspelt_variables_are_named)
 }
 END_TEST
 
+START_TEST(misspelt_address_stops_a_bus_without_a_server)
+{
+    static const struct {
+        const char *variable, *value, *settings;
+        bool opens;
+    } rows[] = {{"EVBUS_URL", "redis://:s3cret@127.0.0.1", NULL, false},
+                {"EVBUS_REDIS_URI", "valkeys://127.0.0.1", NULL, false},
+                {"EVBUS_URL", "redis://127.0.0.1", "bus.mode=local-only", true},
+                {"EVBUS_URL", "redis://127.0.0.1", "redis.url=", true},
+                {"EVBUS_URL", "redis://127.0.0.1", "redis.path=/no/such/socket", true},
+                {"EVBUS_URL", "ws://127.0.0.1", NULL, true},
+                {"EVBUS_TEST_REDIS_URL", "redis://127.0.0.1", NULL, true},
+                {"EVBUS_REDIS_PASSWORD", "s3cret #1", "bus.mode=local-only", true}};
+    setenv("EVBUS_LOG_STDERR", "no", 1);
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        setenv(rows[i].variable, rows[i].value, 1);
+        evbus *bus = evbus_open_env(NULL, rows[i].settings);
+        const char *error = evbus_last_error();
+        ck_assert_msg((bus != NULL) == rows[i].opens, "row %zu: %s", i, error);
+        ck_assert(bus || (strstr(error, rows[i].variable) && !strstr(error, "s3cret")));
+        evbus_free(bus);
+        unsetenv(rows[i].variable);
+    }
+}
+END_TEST
+
 /* Kubernetes sets these for services called evbus and evbus-redis, and the tool for its commands. */
 START_TEST(variables_of_others_are_not)
 {
@@ -234,6 +260,7 @@ int main(int argc, char **argv)
     suite_add(suite, "no_bus_because_of_a_setting", no_bus_because_of_a_setting, 10);
     suite_add(suite, "no_event_because_of_its_type", no_event_because_of_its_type, 10);
     suite_add_loop(suite, NULL, misspelt_variables_are_named, 20, 2);
+    suite_add(suite, NULL, misspelt_address_stops_a_bus_without_a_server, 20);
     suite_add(suite, "variables_of_others_are_not", variables_of_others_are_not, 20);
     suite_add_loop(suite, NULL, a_refused_environment_is_told, 20, 2);
     suite_add_loop(suite, NULL, failed_connection_names_the_variable, 30,

@@ -31,15 +31,20 @@ static void count_missing_redis(int level, const char *line, void *user)
     atomic_fetch_add((atomic_int *)user, strstr(line, "no Redis is configured") != NULL);
 }
 
-START_TEST(required_redis_that_is_not_configured_warns_but_is_ready)
+START_TEST(required_redis_that_is_not_configured_warns_and_is_not_ready)
 {
     static atomic_int warnings;
     allow_second_thread();
     bus = evbus_open_url("", "health.require.redis=yes");
     ck_assert_int_eq(evbus_set_log(bus, EVBUS_LOG_WARNING, count_missing_redis, &warnings), 0);
-    ck_assert(evbus_ready(bus));
+    ck_assert(!evbus_ready(bus));
+    ck_assert_int_eq(evbus_stat(bus, "healthy"), 0);
     ck_assert_int_eq(evbus_close(bus, -1), 0);
     ck_assert_int_eq(warnings, 1);
+    evbus_free(bus);
+
+    bus = evbus_open_url("", "health.require.redis=yes bus.mode=local-only");
+    ck_assert(evbus_ready(bus));
 }
 END_TEST
 
@@ -52,6 +57,6 @@ int main(void)
     tcase_add_checked_fixture(tests, setup, teardown);
     tcase_add_loop_test(tests, healthy_bus_has_no_reason, 0, 2);
     tcase_add_loop_test(tests, unreachable_redis_is_the_reason, 0, 2);
-    tcase_add_test(tests, required_redis_that_is_not_configured_warns_but_is_ready);
+    tcase_add_test(tests, required_redis_that_is_not_configured_warns_and_is_not_ready);
     return run(suite);
 }

@@ -62,6 +62,8 @@ static const struct {
     {"EVBUS_REDIS_CONNECT_TIMEOUT", "1s", "redis.connect.timeout", "1s"},
     {"EVBUS_KEY_PREFIX", "", "key.prefix", ""},
     {"EVBUS_REDIS_URL", "redis://:pw@h", "redis.password", "****"},
+    {"EVBUS_KEY_PREFIX", "shop#1:", "key.prefix", "shop#1:"},
+    {"EVBUS_BUS_NAME", "worker #1", "bus.name", "worker #1"},
     {"EVBUS_HEALTH_REQUIRE_REDIS", "yes", "health.require.redis", "yes"},
     {"EVBUS_REDIS_HOST", "", "redis.host", NULL},
     {"EVBUS_NOTHING", "x", "redis.host", NULL},
@@ -172,6 +174,8 @@ static const struct {
     {"REDIS_SSL", "required", EVBUS_EINVAL, "REDIS_SSL: \"required\" is not yes or no"},
     {"EVBUS_TLS_VERIFY", "no", EVBUS_EINVAL, "EVBUS_TLS_VERIFY: \"no\" is not one of full|ca|none"},
     {"ENABLE_REDIS_EVENTS", "perhaps", EVBUS_EINVAL, "ENABLE_REDIS_EVENTS: \"perhaps\" is not"},
+    {"EVBUS_KEY_PREFIX", "shop # prod", EVBUS_EINVAL, "EVBUS_KEY_PREFIX: holds a comment"},
+    {"APP_OUTBOX_FILE", "/a\t#b", EVBUS_EINVAL, "APP_OUTBOX_FILE: holds a comment"},
     {"REDIS_HOST", "a\nb", EVBUS_EINVAL, "REDIS_HOST: holds a control character"},
 };
 
