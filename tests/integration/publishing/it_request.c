@@ -1,5 +1,6 @@
 /* it_request.c - asking and answering through a real server: other processes, other software, many
  * at a time, links that break, responders that die, ends in the middle. */
+#include "bus/states.h"
 #include "harness/bus.h"
 #include "harness/child.h"
 #include "harness/peer.h"
@@ -323,6 +324,12 @@ START_TEST(while_redis_is_away)
     ask(bus, 2, "timeout=50ms", &late);
     expect_end(&late, EVBUS_ETIMEDOUT);
     expect_stat(bus, "expired", 1, SOON);
+    expect_stat(bus, "expired_requests", 1, SOON);
+    char *metrics = evbus_metrics_text(bus);
+    const char *lost = strstr(metrics, "where=\"outbox\",reason=\"age\"");
+    ck_assert(lost && strncmp(strchr(lost, '}'), "} 0\n", 4) == 0);
+    evbus_string_free(metrics);
+    ck_assert_int_eq(evb_bus_lost_events(bus), 0);
     ask(bus, 3, unheard_options(), &waits);
     server_run(server);
     expect_unheard(&waits); /* sent, and nobody there */
