@@ -55,7 +55,5 @@ LIB_LINK := $(LINK) $(DEFS_$(SYSTEM)) -Wl,-z,nodelete -shared \
 MODULE_LINK = $(LINK) -shared $(if $(LUA_ARCHIVE),-Wl$(comma)--exclude-libs$(comma)ALL)
 MODULE_REQUIRE := -Wl,-u,evbus_memory_module
 name_installed = :
-# FreeBSD's libc has iconv(3). Without this, the header of the GNU libiconv package would rename the functions.
-PLATFORM_CFLAGS += $(if $(filter freebsd,$(SYSTEM)),-DLIBICONV_PLUG)
 HARDEN_STACK := -fstack-protector-strong -fstack-clash-protection -fcf-protection -mbranch-protection=standard
 endif

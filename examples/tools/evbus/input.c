@@ -1,10 +1,10 @@
 /* input.c - a stream that decodes. Main thread. */
 #include "input.h"
+#include "../../../lib/base/platform_iconv.h"
 #include "cli.h"
 #include "portable.h"
 #include <errno.h>
 #include <fcntl.h>
-#include <iconv.h>
 #include <inttypes.h>
 #include <jansson.h>
 #include <stdlib.h>
