@@ -65,6 +65,17 @@ static bool has_unread_bytes(void)
            (file.st_size > 0 || (ioctl(STDOUT_FILENO, FIONREAD, &count) == 0 && count > 0));
 }
 
+/* Only Linux, which also resizes pipes, keeps the bytes when the reader exits. Elsewhere, an empty
+ * pipe without a reader proves nothing. */
+static bool may_have_discarded(void)
+{
+    struct stat file;
+    struct pollfd out = {.fd = STDOUT_FILENO, .events = POLLOUT};
+    return poll(&out, 1, 0) == 1 && out.revents & (POLLERR | POLLHUP) &&
+           fstat(STDOUT_FILENO, &file) == 0 && S_ISFIFO(file.st_mode) &&
+           !portable_shrink_pipe(STDOUT_FILENO);
+}
+
 /* poll(2) has no event for an empty pipe, unless the pipe is so small that a line fills it. */
 bool output_await_reader(int64_t until_ms)
 {
@@ -78,7 +89,7 @@ bool output_await_reader(int64_t until_ms)
         poll(&out, 1, wakes || round >= RECHECK_MS ? RECHECK_MS : round);
         is_closed = out.revents & (POLLERR | POLLHUP);
     }
-    return true;
+    return !may_have_discarded();
 }
 
 void output_write(const char *bytes, size_t length)
