@@ -1,5 +1,6 @@
 /* it_late_start.c - a subscription that Redis is slow to confirm gets the events since its creation
  * from the history. A blocked or unstarted loop delays the confirmation. */
+#include "bus/bus.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/commandstats.h"
@@ -66,6 +67,54 @@ static void expect_exactly(int count)
 
 static const char *const kinds[] = {NULL, "deliver=workers", "deliver=inline", "full=drop-oldest",
                                     "claim=c"};
+
+static int64_t subscribe_and_time_ms(evbus *bus, int number, evbus_sub **sub)
+{
+    char type[32];
+    snprintf(type, sizeof type, "job.%d", number);
+    int64_t since_us = now_us();
+    must(*sub = evbus_subscribe(bus, type, NULL, recorder_handle, &got));
+    return (now_us() - since_us) / 1000;
+}
+
+/* A call that has waited its whole time has to read the history instead. */
+START_TEST(call_returns_with_the_confirmation)
+{
+    set_up(NULL);
+    evbus *bus = server_bus(server, NULL);
+    expect_connected(bus, SOON);
+    for (int i = 0; i < 5; i++) {
+        evbus_sub *sub;
+        memset(bus->channel_waits, 0, sizeof bus->channel_waits);
+        EVB_PARTITIONS(bus, part)
+            atomic_store(&part->redis.is_distant, false);
+        ck_assert(subscribe_and_time_ms(bus, i, &sub) >= 50 || evbus_sub_wait(sub, 0) == 0);
+        evbus_unsubscribe(sub);
+    }
+    tear_down(bus);
+}
+END_TEST
+
+START_TEST(calls_stop_waiting_for_a_blocked_loop)
+{
+    enum { CALLS = 1000 }; /* nearly a minute, if each waited */
+    static evbus_sub *subs[CALLS];
+    set_up(NULL);
+    evbus *bus = server_bus(server, NULL);
+    expect_connected(bus, SOON);
+    bus_hold_loop(bus, &is_held);
+
+    int waits = 0;
+    for (int i = 0; i < CALLS; i++)
+        waits += subscribe_and_time_ms(bus, i, &subs[i]) >= 50;
+    ck_assert_int_lt(waits, 50);
+
+    is_held = 0;
+    for (int i = 0; i < CALLS; i++)
+        evbus_unsubscribe(subs[i]);
+    tear_down(bus);
+}
+END_TEST
 
 START_TEST(connected_bus_reads_since_the_call)
 {
@@ -236,5 +285,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, "unreadable", live_events_arrive_without_a_read, 120, 3);
     suite_add(suite, "many", many_subscriptions_share_their_reads, 120);
     suite_add(suite, "cluster", pattern_reads_each_partition_of_a_cluster, 120);
+    suite_add(suite, "call_waits", call_returns_with_the_confirmation, 120);
+    suite_add(suite, "wait_budget", calls_stop_waiting_for_a_blocked_loop, 120);
     return suite_run(suite, argc, argv);
 }
