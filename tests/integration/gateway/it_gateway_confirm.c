@@ -44,6 +44,31 @@ START_TEST(status_follows_the_report)
 }
 END_TEST
 
+/* A busy machine can make Redis look distant or slow for a while. */
+static void post_until(const char *body, const char *text)
+{
+    for (struct wait wait = wait_for(30000); !strstr(ask(NULL, plain, body), text);)
+        ck_assert_msg(wait_more(&wait), "never answered: %s", text);
+}
+
+START_TEST(plain_request_gets_a_prompt_report)
+{
+    ck_assert_int_eq(server_command(server, "ACL SETUSER default resetchannels &evbus:events:a "
+                                            "&evbus:node:* &evbus:barrier* &evbus:reply:*"),
+                     0);
+    start(NULL);
+    post_until(event, "\"confirmed\":true");
+    post_until("{\"type\":\"b\"}", "\"error\"");
+    answers(ask(NULL, "/api/events/publish?confirm=no", event), "201", "\"confirmed\":false");
+
+    server_stop(server);
+    for (int i = 0; i < 2; i++)
+        answers(ask(NULL, plain, event), "201", "\"confirmed\":false");
+    server_continue(server);
+    post_until(event, "\"confirmed\":true");
+}
+END_TEST
+
 START_TEST(without_redis_only_local_events_are_confirmed)
 {
     char *path = (char *)program_built("evbus-gateway");
@@ -161,6 +186,7 @@ int main(int argc, char **argv)
         return 0;
     Suite *suite = suite_create("gateway_confirm");
     add(suite, "statuses", status_follows_the_report);
+    add(suite, "statuses", plain_request_gets_a_prompt_report);
     suite_add(suite, "without_redis", without_redis_only_local_events_are_confirmed, 60);
     add(suite, "nobody", event_that_reaches_nobody_gets_503);
     add(suite, "open_outcome", open_outcome_gets_504);

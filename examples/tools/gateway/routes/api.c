@@ -128,16 +128,18 @@ static bool fill_event(struct request *request, evbus_event *event, const json_t
 }
 
 /* False: refused. */
-static bool read_confirm(struct request *request, bool local_only, bool *confirm)
+static bool read_confirm(struct request *request, bool local_only, enum confirm *confirm)
 {
-    char value[8] = "no";
-    if (!request_parameter(request, "confirm", value, sizeof value) &&
-        request_has_bare_parameter(request, "confirm"))
-        value[0] = '\0';
-    *confirm = strcmp(value, "yes") == 0;
-    if (!*confirm && strcmp(value, "no") != 0)
+    char value[8];
+    bool has_value = request_parameter(request, "confirm", value, sizeof value);
+    *confirm = !has_value                  ? CONFIRM_IF_PROMPT
+               : strcmp(value, "yes") == 0 ? CONFIRM_YES
+                                           : CONFIRM_NO;
+    if (has_value ? *confirm == CONFIRM_NO && strcmp(value, "no") != 0
+                  : request_has_bare_parameter(request, "confirm"))
         request_refuse(request, 400, "confirm must be yes or no");
-    else if (*confirm && !local_only && evbus_mode(request->gateway->bus) == EVBUS_MODE_LOCAL_ONLY)
+    else if (*confirm == CONFIRM_YES && !local_only &&
+             evbus_mode(request->gateway->bus) == EVBUS_MODE_LOCAL_ONLY)
         request_refuse(request, 503,
                        "the gateway has no Redis to store the event: start it with --url, or set "
                        "the option localOnly");
@@ -246,7 +248,7 @@ static void publish(struct request *request, json_t *body)
     else if (redis_only)
         target = EVBUS_REDIS_ONLY;
     evbus_event_set_input(event, NULL); /* events that this thread holds are not its cause */
-    bool confirm;
+    enum confirm confirm;
     correlation_set_id(request, event);
     if (check_base64(request, body) && fill_event(request, event, body) &&
         read_event_id(request, event) && read_confirm(request, local_only, &confirm)) {

@@ -5,7 +5,8 @@
  * publish_errors. The last attempt is therefore an ordinary call, and the bus has the shortest
  * publish.wait, so that this call returns promptly.
  *
- * A request with confirm=yes then goes on waiting, for the delivery report.
+ * A request with confirm=yes then goes on waiting, for the delivery report. One without `confirm`
+ * does so only briefly, and only while a nearby Redis responds.
  */
 #include "publisher.h"
 #include <stdio.h>
@@ -16,6 +17,7 @@
 #define BUS_WAIT "1ms"
 
 enum { RETRY_MIN_MS = 2, RETRY_MAX_MS = 20, EVENTS_PER_TURN = 64, EXPIRY_CHECK_MS = 100 };
+enum { PROMPT_MS = 100, NEARBY_US = 5000 };
 
 /* Local events need no room in the outbox, so they have their own queue. */
 enum { QUEUE_REMOTE, QUEUE_LOCAL, QUEUES };
@@ -27,7 +29,9 @@ struct waiter {
     int target;
     size_t bytes; /* counted while it is queued or unconfirmed */
     int64_t since_ms;
+    enum confirm confirm;
     bool is_queued;
+    bool is_overdue; /* it has been answered without its report */
     struct link unconfirmed;
 };
 
@@ -40,9 +44,10 @@ static struct {
     int wait_ms; /* publish.wait; 0: the bus ends each wait */
     struct queue queues[QUEUES];
     struct list unconfirmed; /* unanswered requests with confirm=yes, oldest first */
-    int count;
+    struct list prompt;      /* the same with CONFIRM_IF_PROMPT */
+    int count, overdue;
     size_t bytes;
-    struct timer *timer, *expiry;
+    struct timer *timer, *expiry, *prompt_expiry;
     int retry_ms; /* grows while no request leaves the queues */
     bool is_flushing;
     uint64_t flushed; /* the figure "published" when the last flush began */
@@ -70,7 +75,9 @@ static int publish(evbus_event *event, int target, int flags, struct job *report
     if (!target && bus_is_connected(bus))
         target = EVBUS_REDIS_ONLY;
     flags |= target;
-    int rc = report ? evbus_publish_report(bus, event, flags | EVBUS_CONFIRM, on_report, report)
+    if (report && CONTAINER_OF(report, struct waiter, link)->confirm == CONFIRM_YES)
+        flags |= EVBUS_CONFIRM;
+    int rc = report ? evbus_publish_report(bus, event, flags, on_report, report)
                     : evbus_publish_event(bus, event, flags);
     publisher.gateway->figures.published += rc >= 0;
     return rc;
@@ -102,20 +109,25 @@ static void refuse(struct request *request, int error)
         request_refuse_error(request, error, message);
 }
 
-static void respond(struct request *request, const evbus_event *event, int target, int rc)
+static void accept_event(struct request *request, const evbus_event *event, int target,
+                         bool is_confirmed)
 {
-    if (rc < 0) {
-        refuse(request, rc);
-        return;
-    }
     bool has_redis = evbus_mode(request->gateway->bus) != EVBUS_MODE_LOCAL_ONLY;
     request_answer_json_take(
         request, 201,
-        json_pack("{s:b, s:{s:s, s:s, s:s, s:s}, s:{s:b, s:b}}", "success", 1, "event", "id",
-                  evbus_event_id(event), "type", evbus_event_type(event), "correlationId",
-                  evbus_event_correlation(event), "timestamp", evbus_event_timestamp(event),
-                  "publishedTo", "local", target != EVBUS_REDIS_ONLY, "redis",
-                  target != EVBUS_LOCAL_ONLY && has_redis));
+        json_pack("{s:b, s:b, s:{s:s, s:s, s:s, s:s}, s:{s:b, s:b}}", "success", 1, "confirmed",
+                  is_confirmed, "event", "id", evbus_event_id(event), "type",
+                  evbus_event_type(event), "correlationId", evbus_event_correlation(event),
+                  "timestamp", evbus_event_timestamp(event), "publishedTo", "local",
+                  target != EVBUS_REDIS_ONLY, "redis", target != EVBUS_LOCAL_ONLY && has_redis));
+}
+
+static void respond(struct request *request, const evbus_event *event, int target, int rc)
+{
+    if (rc < 0)
+        refuse(request, rc);
+    else
+        accept_event(request, event, target, false);
 }
 
 /* ---- waiting ---- */
@@ -277,15 +289,35 @@ static void refuse_unknown(const struct waiter *waiter, const char *reason)
         request_refuse(waiter->link.owner, 504, "the event may or may not be stored: %s", reason);
 }
 
+static void accept_unconfirmed(const struct waiter *waiter)
+{
+    if (waiter->link.owner)
+        accept_event(waiter->link.owner, waiter->event, waiter->target, false);
+}
+
+/* The bus logs no loss that it has reported. */
+static void end_overdue(const struct waiter *waiter)
+{
+    publisher.overdue--;
+    if (waiter->link.result != EVBUS_ACKED)
+        fprintf(stderr,
+                "evbus-gateway: event %s got status 201, but Redis has not confirmed it: %s\n",
+                evbus_event_id(waiter->event), waiter->link.reason);
+}
+
 static void on_reported(struct job *job)
 {
     struct waiter *waiter = CONTAINER_OF(job, struct waiter, link);
     struct request *request = job->owner;
     int success = waiter->target == EVBUS_LOCAL_ONLY ? EVBUS_LOCAL_DONE : EVBUS_ACKED;
-    if (job->result == EVBUS_UNKNOWN)
+    if (waiter->is_overdue)
+        end_overdue(waiter);
+    else if (job->result == EVBUS_UNKNOWN && waiter->confirm == CONFIRM_IF_PROMPT)
+        accept_unconfirmed(waiter);
+    else if (job->result == EVBUS_UNKNOWN)
         refuse_unknown(waiter, job->reason);
     else if (request && job->result == success)
-        respond(request, waiter->event, waiter->target, 0);
+        accept_event(request, waiter->event, waiter->target, true);
     else if (request)
         request_refuse(request, job->error == EVBUS_EFULL ? 429 : 503, "%s", job->reason);
     waiter_free(waiter);
@@ -316,11 +348,55 @@ static void submit_confirmed(struct queue *queue, struct waiter *waiter)
     if (!publisher.unconfirmed.first)
         timer_set(publisher.expiry, EXPIRY_CHECK_MS);
     list_append(&publisher.unconfirmed, &waiter->unconfirmed);
+    waiter->confirm = CONFIRM_YES;
     waiter->link.done = on_reported;
     if (!queue->first && attempt(waiter->event, waiter->target, &waiter->link, false, &rc))
         conclude(waiter, rc);
     else
         enqueue(queue, waiter);
+}
+
+static void expire_prompt(void *)
+{
+    while (publisher.prompt.first) {
+        struct waiter *waiter = CONTAINER_OF(publisher.prompt.first, struct waiter, unconfirmed);
+        int64_t left_ms = waiter->since_ms + PROMPT_MS - now_ms();
+        if (left_ms > 0) {
+            timer_set(publisher.prompt_expiry, (int)left_ms);
+            return;
+        }
+        accept_unconfirmed(waiter);
+        waiter->is_overdue = true;
+        publisher.overdue++;
+        release(waiter);
+    }
+}
+
+/* Neither an outage nor a crowd may delay or refuse a request that has not asked to wait. */
+static bool expects_prompt_report(const struct request *request, int target)
+{
+    const struct gateway *gateway = request->gateway;
+    size_t bytes = publisher.bytes + request->body.length + HEADER_BYTES;
+    return target != EVBUS_LOCAL_ONLY && publisher.overdue == 0 && !gateway->ending &&
+           bytes <= (size_t)gateway->settings.waiting_bytes / 2 && bus_is_connected(gateway->bus) &&
+           evbus_stat(gateway->bus, "rtt_us") < NEARBY_US;
+}
+
+/* If it finds no room, it continues like a request with confirm=no. */
+static void submit_prompt(struct queue *queue, struct waiter *waiter)
+{
+    waiter->confirm = CONFIRM_IF_PROMPT;
+    waiter->link.done = on_reported;
+    int rc = publish(waiter->event, waiter->target, EVBUS_TRY, &waiter->link);
+    if (rc >= 0) {
+        if (!publisher.prompt.first)
+            timer_set(publisher.prompt_expiry, PROMPT_MS);
+        list_append(&publisher.prompt, &waiter->unconfirmed);
+    } else if (rc != EVBUS_EFULL || attempt(waiter->event, waiter->target, NULL, false, &rc)) {
+        conclude(waiter, rc);
+    } else {
+        enqueue(queue, waiter);
+    }
 }
 
 /* Parses a duration that the library has accepted. */
@@ -345,7 +421,8 @@ bool publisher_init(struct gateway *gateway)
     publisher.gateway = gateway;
     publisher.timer = timer_new(on_timer, NULL);
     publisher.expiry = timer_new(expire_unconfirmed, NULL);
-    if (!publisher.timer || !publisher.expiry) {
+    publisher.prompt_expiry = timer_new(expire_prompt, NULL);
+    if (!publisher.timer || !publisher.expiry || !publisher.prompt_expiry) {
         evbus_set_error(EVBUS_ENOMEM, "out of memory");
         return false;
     }
@@ -361,18 +438,22 @@ void publisher_fini(void)
             waiter_free(take_first(&publisher.queues[i]));
 }
 
-void publisher_submit(struct request *request, evbus_event *event, int target, bool confirm)
+void publisher_submit(struct request *request, evbus_event *event, int target, enum confirm confirm)
 {
     struct queue *queue =
         &publisher.queues[target == EVBUS_LOCAL_ONLY ? QUEUE_LOCAL : QUEUE_REMOTE];
     int rc;
-    if (!confirm && !queue->first && attempt(event, target, NULL, false, &rc)) {
+    if (confirm == CONFIRM_IF_PROMPT && (queue->first || !expects_prompt_report(request, target)))
+        confirm = CONFIRM_NO;
+    if (confirm == CONFIRM_NO && !queue->first && attempt(event, target, NULL, false, &rc)) {
         respond(request, event, target, rc);
         return;
     }
     struct waiter *waiter = waiter_new(request, event, target);
-    if (waiter && confirm)
+    if (waiter && confirm == CONFIRM_YES)
         submit_confirmed(queue, waiter);
+    else if (waiter && confirm == CONFIRM_IF_PROMPT)
+        submit_prompt(queue, waiter);
     else if (waiter)
         enqueue(queue, waiter);
 }

@@ -9,8 +9,13 @@
 /* Takes over the setting publish.wait, before the bus is opened. False: see evbus_last_error(). */
 bool publisher_init(struct gateway *gateway);
 void publisher_fini(void); /* discards waiting events, before the bus is freed */
-/* `target`: EVBUS_LOCAL_ONLY, EVBUS_REDIS_ONLY or 0. `confirm`: answer from the delivery report. */
-void publisher_submit(struct request *request, evbus_event *event, int target, bool confirm);
+
+/* Whether the response follows the delivery report. */
+enum confirm { CONFIRM_NO, CONFIRM_IF_PROMPT, CONFIRM_YES };
+
+/* `target`: EVBUS_LOCAL_ONLY, EVBUS_REDIS_ONLY or 0. */
+void publisher_submit(struct request *request, evbus_event *event, int target,
+                      enum confirm confirm);
 int publisher_waiting(void);     /* the number of requests that wait */
 int publisher_waiting_max(void); /* its upper bound */
 
