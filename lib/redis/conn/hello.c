@@ -274,11 +274,20 @@ static const char *id_of(const struct evb_reply *node)
     return evb_reply_fits(node, "[..$*.]") && node->item[2]->text[0] ? node->item[2]->text : NULL;
 }
 
-void evb_ids_add_slots(struct evb_ids *ids, const struct evb_reply *slots)
+bool evb_ids_has(const struct evb_ids *ids, const char *id)
+{
+    return has_hash(ids, evb_hash(id, strlen(id)));
+}
+
+void evb_ids_add_slots(struct evb_ids *ids, const struct evb_reply *slots, size_t digits)
 {
     for (size_t i = 0; i < slots->count; i++)
-        for (size_t k = 2; k < slots->item[i]->count; k++)
-            evb_ids_add(ids, id_of(slots->item[i]->item[k]));
+        for (size_t k = 2; k < slots->item[i]->count; k++) {
+            const char *id = id_of(slots->item[i]->item[k]);
+            size_t length = id ? strlen(id) : 0;
+            if (length > 0)
+                add_hash(ids, evb_hash(id, length < digits ? length : digits));
+        }
 }
 
 bool evb_ids_exclude(const struct evb_ids *ids, const struct evb_reply *slots)

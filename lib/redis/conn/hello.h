@@ -35,7 +35,9 @@ struct evb_ids {
 void evb_ids_add(struct evb_ids *ids, const char *id);
 void evb_ids_merge(struct evb_ids *ids, const struct evb_ids *more);
 bool evb_ids_overlap(const struct evb_ids *a, const struct evb_ids *b);
-void evb_ids_add_slots(struct evb_ids *ids, const struct evb_reply *slots); /* CLUSTER SLOTS */
+bool evb_ids_has(const struct evb_ids *ids, const char *id);
+/* Adds at most the first `digits` of each id in a reply to CLUSTER SLOTS. */
+void evb_ids_add_slots(struct evb_ids *ids, const struct evb_reply *slots, size_t digits);
 /* True if the reply to CLUSTER SLOTS and `ids` both have ids, but none in common. */
 bool evb_ids_exclude(const struct evb_ids *ids, const struct evb_reply *slots);
 #define EVB_OTHER_CLUSTER "the address now belongs to another Redis Cluster"

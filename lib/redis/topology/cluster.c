@@ -3,6 +3,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "redis/conn/script.h"
 #include "redis/topology/cluster_slots.h"
 #include <evbus.h>
 #include <stdio.h>
@@ -213,9 +214,12 @@ static void on_slots(struct evb_cluster_node *node, const struct evb_reply *repl
     for (int i = 0; complete && i < cluster->count; i++)
         cluster->nodes[i]->member = false;
     cluster->members = complete ? 0 : cluster->members;
+    if (evb_ids_exclude(&cluster->ids, reply)) /* otherwise, a failed master is not forgotten */
+        cluster->stamps.added = 0;
     if (complete)
         cluster->ids.added = 0;
-    evb_ids_add_slots(&cluster->ids, reply);
+    evb_ids_add_slots(&cluster->ids, reply, SIZE_MAX);
+    evb_ids_add_slots(&cluster->stamps, reply, EVB_MASTER_LENGTH);
     node->foreign = false;
     evb_slots_each_node(reply, &asked, add_member, cluster);
     cluster->answered = true;

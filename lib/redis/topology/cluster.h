@@ -48,7 +48,9 @@ struct evb_cluster {
     struct evb_cluster_node *nodes[EVB_CLUSTER_NODES]; /* owned */
     int count, members;
     struct evb_ids ids; /* of the nodes in the replies that were accepted */
-    uint64_t turns;     /* how many times a node has been asked */
+    /* The first EVB_MASTER_LENGTH digits of such ids, and of other Clusters' (shard_stamp.c). */
+    struct evb_ids stamps, foreign_stamps;
+    uint64_t turns; /* how many times a node has been asked */
     struct evb_node seats;
     int64_t asked_ms; /* monotonic: start of the last search; 0: its reply is stale */
 

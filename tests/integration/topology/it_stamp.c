@@ -1,6 +1,7 @@
 /* it_stamp.c - in a sharded Cluster, stored events name their master, and a subscriber rejects
  * those of another master. */
 #include "base/list.h"
+#include "bus/bus.h"
 #include "event/system.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
@@ -192,6 +193,77 @@ START_TEST(a_former_masters_message_does_not_overtake)
 }
 END_TEST
 
+static void replace_stamp(char *message)
+{
+    char *id = server_text(cluster.node[owner()], "CLUSTER MYID");
+    id[8] = '\0';
+    char *stamp = strstr(message, id);
+    ck_assert_ptr_nonnull(stamp);
+    memcpy(stamp, id[0] == 'a' ? "bbbbbbbb" : "aaaaaaaa", 8);
+    free(id);
+}
+
+static int count_without_position(evbus_sub *, evbus_event *event, void *count)
+{
+    ck_assert_ptr_null(evbus_event_position(event));
+    return count_in_order(NULL, event, count);
+}
+
+/* The first two arrive before the bus has asked its master, and the third after that. */
+START_TEST(messages_of_another_cluster_are_delivered)
+{
+    const char *channel = _i ? ALL : CHANNEL;
+    char *copies[3];
+    cluster_start(&cluster, 2, false);
+    for (size_t i = 0; i < EVB_COUNT(copies); i++)
+        replace_stamp(copies[i] = make_lost_message(channel));
+
+    atomic_int count = 0, is_held = 0;
+    evbus *to = open_bus(NULL, "no");
+    must_subscribe(to, _i ? "user.*" : TYPE, NULL, count_without_position, &count);
+    bus_hold_loop(to, &is_held);
+    for (int i = 0; i < (int)EVB_COUNT(copies); i++) {
+        must(server_command(cluster.node[owner()], "SPUBLISH %s %s", channel, copies[i]) == 1);
+        free(copies[i]);
+        if (i > 0) {
+            is_held = 0;
+            expect_count(&count, i + 1, SOON);
+        }
+    }
+    ck_assert_int_eq(evbus_stat(to, "disconnects"), 0);
+
+    bus_end(to);
+    cluster_free(&cluster);
+}
+END_TEST
+
+/* The bus has not looked the slots up since the new master joined. */
+START_TEST(unknown_new_master_means_a_failover)
+{
+    cluster_start(&cluster, 2, false);
+    atomic_int count = 0;
+    evbus *to = bus_with("redis.url", cluster.url, "cluster.sharding", "no", "redis.ping.interval",
+                         "1h", NULL);
+    must_subscribe(to, TYPE, "durable=d", count_in_order, &count);
+    atomic_int is_held = 0;
+    bus_hold_loop(to, &is_held);
+    to->cluster->stamps.added = 0;
+    int slot = to->partition->redis.target.seat.slot;
+    cluster_move(&cluster, slot, 1 - cluster_owner(&cluster, slot));
+
+    evbus *from = bus_with("redis.url", cluster.url, "cluster.sharding", "no", NULL);
+    publish(from, 3);
+    is_held = 0;
+    expect_count(&count, 3, SOON);
+    expect_stat(to, "disconnects", 1, SOON);
+    ck_assert_int_eq(to->cluster->foreign_stamps.added, 0);
+
+    bus_end(from);
+    bus_end(to);
+    cluster_free(&cluster);
+}
+END_TEST
+
 START_TEST(another_system_on_the_same_channels_is_ignored)
 {
     cluster_start(&cluster, 2, false);
@@ -292,6 +364,8 @@ int main(int argc, char **argv)
     suite_add(suite, "message", messages_name_the_current_master_by_default, 200);
     suite_add(suite, "denied", a_denied_id_stops_only_the_default_stamp, 200);
     suite_add_loop(suite, "late", a_former_masters_message_does_not_overtake, 200, 2);
+    suite_add_loop(suite, "copied", messages_of_another_cluster_are_delivered, 200, 2);
+    suite_add(suite, "unknown", unknown_new_master_means_a_failover, 200);
     suite_add(suite, "systems", another_system_on_the_same_channels_is_ignored, 200);
     suite_add(suite, "rolling", enabling_it_one_bus_at_a_time_loses_nothing, 200);
     return suite_run(suite, argc, argv);
