@@ -100,6 +100,8 @@ struct evb_feature {
     void (*start)(evbus_sub *sub); /* the subscription is registered and receives events */
     /* Waits until the subscription can receive events. 0, or an error with its message set. */
     int (*wait)(evbus_sub *sub, int timeout_ms);
+    /* Only on the loop, at heartbeats or more often, before `fault`: takes a sample. */
+    void (*watch)(evbus_sub *sub);
     /* The feature's part of evb_sub_fault(). Writes `why` unless it returns 0. */
     int (*fault)(evbus_sub *sub, char why[EVB_REASON_TEXT]);
     /* The program or limit= has ended the subscription. May be called twice, and while a handler

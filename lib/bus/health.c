@@ -34,13 +34,16 @@ static bool is_retrying(const evbus_sub *sub, char why[EVB_REASON_TEXT])
 
 /* Decides all states, and names the first subscription that cannot receive or has stalled.
  * An outage is a fault of the bus, not of each subscription. */
-static void update_states(const struct evbus *bus, char reason[EVB_REASON_TEXT])
+static void update_states(const struct evbus *bus, bool is_periodic, char reason[EVB_REASON_TEXT])
 {
     struct evb_walk walk = evb_registry_walk(&bus->registry);
     bool is_outage = atomic_load(&bus->mode) == EVBUS_MODE_DEGRADED;
     unsigned states = 0;
     char why[EVB_REASON_TEXT];
     while (evb_walk_next(&walk)) {
+        EVB_FEATURES(watch, feature)
+            if (is_periodic && atomic_load(&walk.sub->state) == EVB_SUB_LIVE)
+                feature->watch(walk.sub);
         bool is_stalled = (!is_outage && evb_sub_fault(walk.sub, why) != 0) ||
                           is_retrying(walk.sub, why) || evb_watchdog_check(walk.sub, why);
         if (is_stalled && !reason[0])
@@ -150,7 +153,7 @@ const char *evb_bus_health(const struct evbus *bus, char reason[EVB_REASON_TEXT]
         return "unhealthy";
     }
     char of_sub[EVB_REASON_TEXT] = "";
-    update_states(bus, of_sub);
+    update_states(bus, false, of_sub);
     if (mode == EVBUS_MODE_DEGRADED) {
         char why[EVB_FAULT_TEXT];
         evb_bus_away(bus, why);
@@ -176,7 +179,7 @@ void evb_bus_watch(struct evbus *bus)
     char reason[EVB_REASON_TEXT] = "";
     int64_t began_ms = evb_clock_mono_ms();
     if (bus->watch_at_ms && atomic_load(&bus->state) != EVB_BUS_CLOSED)
-        update_states(bus, reason);
+        update_states(bus, true, reason);
     evb_spool_report(bus->spool);
     int64_t ms = SAMPLE_MS + (evb_clock_mono_ms() - began_ms) * SAMPLE_COST_RATIO;
     bus->watch_at_ms = began_ms + (ms < SAMPLE_MAX_MS ? ms : SAMPLE_MAX_MS);

@@ -29,7 +29,7 @@ static struct evb_load handler_load(evbus_sub *sub)
 }
 
 /* A job is progress when it is settled in time, not when its handler returns. */
-static int64_t count_finished(const evbus_sub *sub)
+int64_t evb_watchdog_finished(const evbus_sub *sub)
 {
     if (sub->source == EVB_SOURCE_GROUP && sub->extra->timeout_ms)
         return atomic_load(&sub->extra->in_time) + atomic_load(&sub->extra->postponed);
@@ -39,13 +39,20 @@ static int64_t count_finished(const evbus_sub *sub)
     return evbus_sub_stat(sub, "delivered") + atomic_load(&sub->failed);
 }
 
+static struct evb_load measure_load(evbus_sub *sub)
+{
+    return sub->deliver == EVB_DELIVER_QUEUE ? evb_queue_load(sub->queue, sub) : handler_load(sub);
+}
+
+int64_t evb_watchdog_backlog(evbus_sub *sub)
+{
+    return measure_load(sub).backlog;
+}
+
 static struct sample take_sample(evbus_sub *sub)
 {
-    struct sample sample = {.load = sub->deliver == EVB_DELIVER_QUEUE
-                                        ? evb_queue_load(sub->queue, sub)
-                                        : handler_load(sub),
-                            .now_ms = evb_clock_mono_ms()};
-    sample.finished = count_finished(sub) + atomic_load(&sub->extra->polled);
+    struct sample sample = {.load = measure_load(sub), .now_ms = evb_clock_mono_ms()};
+    sample.finished = evb_watchdog_finished(sub) + atomic_load(&sub->extra->polled);
     if (sample.load.is_running && !sub->lanes && !sub->queue)
         sample.blocking_ms = evb_loop_lag_ms(sub->loop);
     return sample;

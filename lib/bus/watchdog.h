@@ -31,6 +31,9 @@ struct evb_watch {     /* under its subscription's lock; times are monotonic */
 /* Creates it on first use. NULL: no memory. The subscription's lock is held. */
 struct evb_watch *evb_watch_of(evbus_sub *sub);
 
+int64_t evb_watchdog_backlog(evbus_sub *sub);        /* the events that wait for its consumer */
+int64_t evb_watchdog_finished(const evbus_sub *sub); /* its events so far, with any result */
+
 /* Takes a sample. True, with `why` set: the subscription has had work and finished none for its
  * stall= or timeout=, or else for EVB_WORKERS_HUNG_MS. */
 bool evb_watchdog_check(evbus_sub *sub, char why[EVB_REASON_TEXT]);

@@ -295,6 +295,7 @@ static void taken(struct evb_claim *claim, const struct evb_key_lease_answer *an
         break;
     case EVB_KEY_LEASE_OVER:
         count_metric(claim->claims, EVB_COUNT_claims_lost);
+        atomic_fetch_add(&claim->claims->sub->extra->passed, 1);
         evb_prefetch_finish(&claim->claims->asking, 1);
         evb_claim_finish(claim, true);
         break;

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "bus/absence.h"
+#include "bus/watchdog.h"
 #include <stdio.h>
 #include <string.h>
 
@@ -45,48 +46,78 @@ void evb_behind_check_return(struct evb_replay *replay)
         evb_interest_return(via, replay->part);
 }
 
-static bool has_warned(const evbus_sub *sub)
-{
-    EVB_REPLAY_EACH(sub, replay)
-        if (replay->has_warned)
-            return true;
-    return false;
-}
-
-static void warn_of_lost_ground(struct evb_replay *replay)
-{
-    struct evbus *bus = replay->sub->keeper;
-    if (has_warned(replay->sub) ||
-        !evb_log_due(&evb_replay_lists(bus)->warned_ms, WARNING_INTERVAL_MS))
-        return;
-
-    int64_t lag_ms =
-        evb_server_clock_age_ms(&evb_replay_recovery(replay)->clock, replay->reader.at);
-    replay->has_warned = true;
-    evb_log(&bus->log, EVBUS_LOG_WARNING,
-            "the subscription to %s is %lld s behind and losing ground, so the history may trim "
-            "its events before it reads them: its handler or its link to Redis is too slow; see "
-            "\"A slow subscriber\" in evbus_troubleshooting(7)",
-            replay->sub->entry->pattern, (long long)(lag_ms / 1000));
-}
-
-void evb_behind_on_page(bool has_lap_ended, void *user)
+void evb_behind_on_page(bool, void *user)
 {
     struct evb_replay *replay = user;
     if (is_outrun(replay))
         evb_absence_begin(replay->sub->entry->via, replay->part, agrees_to_leave, begin_polling);
     else
         evb_behind_check_return(replay);
+}
 
-    if (!has_lap_ended)
+/* ---- losing ground ---- */
+
+/* With a policy that drops, a full backlog is intended. */
+static bool has_work(evbus_sub *sub)
+{
+    EVB_REPLAY_EACH(sub, replay)
+        if (replay->reader.running || replay->polls)
+            return true;
+    return !sub->may_drop && evb_watchdog_backlog(sub) > 0;
+}
+
+/* A full link delays the live events, or the bus has left their channel. They cannot be counted
+ * then, so the reader's distance from the end of the history stands in for them. */
+static bool is_link_losing(const evbus_sub *sub)
+{
+    EVB_REPLAY_EACH(sub, replay) {
+        const struct evb_laps *laps = &replay->reader.laps;
+        if (replay->reader.running && laps->setbacks > 0 && (replay->polls || laps->idle_laps > 0))
+            return true;
+    }
+    return false;
+}
+
+/* The consumer of a resumable subscription is a remote client, whose pace is no fault. */
+static bool is_own_fault(const evbus_sub *sub)
+{
+    EVB_REPLAY_EACH(sub, replay)
+        if (!replay->bookmark || evb_laps_is_link_bound(&replay->reader.laps))
+            return true;
+    return false;
+}
+
+static void warn_of_lost_ground(struct evb_replay *first)
+{
+    struct evbus *bus = first->sub->keeper;
+    if (first->has_warned || !evb_log_due(&evb_replay_lists(bus)->warned_ms, WARNING_INTERVAL_MS))
         return;
 
-    /* The consumer of a resumable subscription is a remote client, whose pace is no fault. */
-    const struct evb_laps *laps = &replay->reader.laps;
-    bool is_own_fault = !replay->bookmark || evb_laps_is_link_bound(laps);
-    atomic_store(&replay->is_losing, evb_laps_is_losing(laps) && is_own_fault);
-    if (evb_laps_is_losing(laps))
-        warn_of_lost_ground(replay);
+    first->has_warned = true;
+    evb_log(&bus->log, EVBUS_LOG_WARNING,
+            "the subscription to %s is losing ground, so the history may trim its events before it "
+            "reads them: its handler or its link to Redis is too slow; see \"A slow subscriber\" "
+            "in evbus_troubleshooting(7)",
+            first->sub->entry->pattern);
+}
+
+void evb_behind_watch(evbus_sub *sub)
+{
+    struct evb_replay *first = evb_replay_of(sub);
+    if (!first)
+        return;
+    if (!has_work(sub)) {
+        first->trend = (struct evb_trend){0};
+        first->has_warned = false;
+    } else {
+        int64_t finished = evb_watchdog_finished(sub) + atomic_load(&sub->extra->passed);
+        evb_trend_update(&first->trend, evb_clock_mono_ms(), first->arrivals - finished,
+                         is_link_losing(sub));
+    }
+
+    atomic_store(&first->is_losing, first->trend.is_losing && is_own_fault(sub));
+    if (first->trend.is_losing)
+        warn_of_lost_ground(first);
 }
 
 int evb_behind_name(evbus_sub *sub, const struct evb_sub_options *options)
@@ -102,10 +133,7 @@ int evb_behind_name(evbus_sub *sub, const struct evb_sub_options *options)
 
 int evb_behind_fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
 {
-    bool is_losing = false;
-    EVB_REPLAY_EACH(sub, replay)
-        is_losing = is_losing || atomic_load(&replay->is_losing);
-    if (!is_losing)
+    if (!evb_replay_of(sub) || !atomic_load(&evb_replay_of(sub)->is_losing))
         return 0;
 
     const char *lease = evb_replay_of(sub)->lease_label;
@@ -116,15 +144,7 @@ int evb_behind_fault(evbus_sub *sub, char why[EVB_REASON_TEXT])
     return EVB_ONLY_DEGRADES;
 }
 
-void evb_behind_end_losing(struct evb_replay *replay)
-{
-    replay->reader.laps.losing_distance = 0;
-    atomic_store(&replay->is_losing, false);
-}
-
 void evb_behind_reset(struct evb_replay *replay)
 {
     replay->reader.laps = (struct evb_laps){0};
-    replay->has_warned = false;
-    evb_behind_end_losing(replay);
 }

@@ -8,6 +8,7 @@
 #include "features/replay/bookmark.h"
 #include "features/replay/progress.h"
 #include "features/replay/replay_last.h"
+#include "features/replay/trend.h"
 #include "redis/shard/access.h"
 
 struct evb_final_read;
@@ -55,8 +56,8 @@ struct evb_replay {
     bool lags;                              /* the lag was reported with evb_sub_lag() */
     bool recovers;                          /* it continues the bus's recovery, */
     int recovered;                          /* and has read this many events before it lags */
-    bool has_warned;                        /* that it loses ground; see replay_behind.h */
-    atomic_bool is_losing;                  /* any thread: that degrades the bus */
+    bool has_warned;                        /* first replay only: that it loses ground */
+    atomic_bool is_losing;                  /* likewise; any thread: that degrades the bus */
     bool awaits_time;     /* from=AGE: waits for the barrier that gives the server's time */
     bool starts_live;     /* resumable from now without a readable history; not a gap */
     bool may_expire;      /* expired=quiet, until the subscription has first caught up */
@@ -102,6 +103,8 @@ struct evb_replay {
     struct evb_shared_position read;   /* of the last entry read; 0-0: none */
     struct evb_shared_position unread; /* where reading continues; 0-0: not reading */
     struct evb_caught_up caught_up;    /* first replay only */
+    struct evb_trend trend;            /* first replay only */
+    int64_t arrivals;                  /* first replay only: live events for the subscription */
     char *lease_label; /* first replay only; owned; fixed after init: " (durable NAME)", or NULL */
 };
 

@@ -1,5 +1,6 @@
 /* test_replay_behind.c - the bus leaves a channel whose readers are outrun, and returns to it. The
  * bus runs on the test's loop. The tests keep its pages small, and backdate its laps. */
+#include "bus/health.h"
 #include "bus/interest.h"
 #include "features/replay/replay_behind.h"
 #include "fixtures/bus.h"
@@ -430,15 +431,24 @@ static struct evb_reader *begin_laps(struct subscriber *behind)
     await_confirmation(add("t.*", ""));
     RUN_UNTIL(reader->laps.start.now_ms != 0);
     end_lap(reader);
+    evb_bus_watch(bus);
     return reader;
 }
 
-static void lose_lap(struct evb_reader *reader, bool is_consumer_slow)
+static void end_step(const struct subscriber *subscriber)
 {
+    evb_replay_of(subscriber->sub)->trend.step_ms -= EVB_TREND_STEP_MS;
+    evb_bus_watch(bus);
+}
+
+static void lose_lap(const struct subscriber *behind, bool is_consumer_slow)
+{
+    struct evb_reader *reader = reader_of(behind);
     publish(BURST);
     RUN_UNTIL(reader->laps.live_events >= BURST);
     reader->laps.waited_ms += is_consumer_slow ? 4 * EVB_LAP_MS : 0;
     end_lap(reader);
+    end_step(behind);
 }
 
 static const char *const losers[][2] = {
@@ -449,10 +459,10 @@ static const char *const losers[][2] = {
 START_TEST(lost_ground_degrades_health_and_is_logged_once)
 {
     struct subscriber *behind = start_behind(losers[_i][0]);
-    struct evb_reader *reader = begin_laps(behind);
+    begin_laps(behind);
     for (int lap = 1; lap <= 11; lap++) {
         evb_replay_lists(bus)->warned_ms = 0;
-        lose_lap(reader, _i == 0);
+        lose_lap(behind, _i == 0);
         ck_assert_int_eq(log_warnings("the subscription to t.*", "losing ground"), lap > 8);
         ck_assert_int_eq(health_has("\"status\":\"degraded\""), lap > 8);
     }
@@ -460,13 +470,56 @@ START_TEST(lost_ground_degrades_health_and_is_logged_once)
     ck_assert_int_eq(evbus_sub_wait(behind->sub, 0), 0);
 
     expect_all(behind);
-    ck_assert(health_has("\"status\":\"healthy\""));
+    RUN_UNTIL((evb_bus_watch(bus), health_has("\"status\":\"healthy\"")));
+}
+END_TEST
+
+/* The history grows faster than the subscription reads it, but not by its own events. */
+START_TEST(busier_type_does_not_degrade_a_shrinking_backlog)
+{
+    struct subscriber *behind = start_behind("from=all durable=ledger");
+    struct evb_reader *reader = begin_laps(behind);
+    for (int lap = 0; lap < 11; lap++) {
+        for (int i = 0; i < BURST; i++)
+            must(evbus_publish(publisher, "view", NULL) > 0);
+        must(evbus_flush(publisher, suite_patience(SOON)) == 0);
+        reader->laps.waited_ms += 4 * (int64_t)EVB_LAP_MS;
+        end_lap(reader);
+        end_step(behind);
+        ck_assert(health_has("\"status\":\"healthy\""));
+    }
+}
+END_TEST
+
+/* It never reads the history. Two events arrive for each that it takes, and then none. */
+START_TEST(live_subscription_loses_and_regains_ground)
+{
+    open_at(real->url, NULL, NULL);
+    evbus_queue *queue = evbus_queue_open(bus, NULL);
+    struct subscriber slow = {.sub = evbus_queue_subscribe(queue, "t.*", _i ? "durable=d" : "", 0)};
+    await_confirmation(&slow);
+    publish(10);
+    RUN_UNTIL(evb_replay_of(slow.sub)->arrivals == sent);
+    evb_bus_watch(bus);
+
+    for (int i = 1; i <= 14; i++) {
+        evbus_event *event;
+        publish(i <= 9 ? 2 : 0);
+        RUN_UNTIL(evb_replay_of(slow.sub)->arrivals == sent);
+        ck_assert_int_eq(evbus_queue_next(queue, 0, &event, NULL), 1);
+        evbus_event_unref(event);
+        end_step(&slow);
+        ck_assert_msg(health_has("losing ground") == (i >= 9 && i < 13), "step %d", i);
+    }
+    evbus_unsubscribe(slow.sub);
+    evbus_queue_free(queue);
 }
 END_TEST
 
 START_TEST(lost_ground_degrades_health_while_the_history_is_trimmed)
 {
-    struct evb_reader *reader = begin_laps(start_behind("from=all durable=ledger"));
+    struct subscriber *behind = start_behind("from=all durable=ledger");
+    struct evb_reader *reader = begin_laps(behind);
     for (int lap = 1; lap <= 11; lap++) {
         uint64_t distance = (uint64_t)sent - reader->at.n;
         publish(BURST);
@@ -475,6 +528,7 @@ START_TEST(lost_ground_degrades_health_while_the_history_is_trimmed)
         RUN_UNTIL(evbus_stat(bus, "gaps") >= lap);
         reader->laps.waited_ms += 4 * (int64_t)EVB_LAP_MS;
         end_lap(reader);
+        end_step(behind);
         ck_assert_int_eq(health_has("\"status\":\"degraded\""), lap > 8);
     }
     ck_assert(health_has("t.* (durable ledger) has been losing ground"));
@@ -492,10 +546,10 @@ START_TEST(resumable_subscription_degrades_health_only_for_its_link)
     must(stream.sub != NULL);
     throttle_replay(reader_of(&stream));
 
-    struct evb_reader *reader = begin_laps(&stream);
+    begin_laps(&stream);
     for (int lap = 0; lap < 9; lap++)
-        lose_lap(reader, is_consumer_slow);
-    ck_assert(evb_laps_is_losing(&reader->laps));
+        lose_lap(&stream, is_consumer_slow);
+    ck_assert(evb_replay_of(stream.sub)->trend.is_losing);
     ck_assert_int_eq(health_has("\"status\":\"healthy\""), is_consumer_slow);
     evbus_unsubscribe(stream.sub);
     evbus_queue_free(queue);
@@ -635,6 +689,8 @@ int main(int argc, char **argv)
     tcase_add_test(tests, refused_history_ends_the_absence_with_a_gap);
     tcase_add_loop_test(tests, lost_ground_degrades_health_and_is_logged_once, 0,
                         (int)EVB_COUNT(losers));
+    tcase_add_test(tests, busier_type_does_not_degrade_a_shrinking_backlog);
+    tcase_add_loop_test(tests, live_subscription_loses_and_regains_ground, 0, 2);
     tcase_add_test(tests, lost_ground_degrades_health_while_the_history_is_trimmed);
     tcase_add_loop_test(tests, resumable_subscription_degrades_health_only_for_its_link, 0, 2);
     tcase_add_test(tests, outrun_recovery_hands_over_and_leaves_only_busy_channels);
