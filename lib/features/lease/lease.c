@@ -289,7 +289,7 @@ void evb_lease_look(struct evbus *bus)
 
 static void lose_link(struct evb_lease *lease)
 {
-    lease->asked = false;
+    lease->asked = lease->noticed = false; /* a rollback may follow the release that it announced */
     lease->holds = lease->holds && !lease->leaving;
     lease->leaving = lease->own_keys_only = false;
     if (lease->closing || lease_is_deserted(lease)) {

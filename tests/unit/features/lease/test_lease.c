@@ -1,5 +1,6 @@
 /* test_lease.c - one bus's lease on a leader's name: how it begins and ends, when it is asked for,
  * who is told of it. */
+#include "base/clock.h"
 #include "fixtures/lease.h"
 #include "harness/log.h"
 
@@ -223,6 +224,36 @@ START_TEST(lets_the_holder_come_first)
     await_told("gained:self:8} ");
     await_said(" take ");
     ck_assert_int_eq(keeper_count(keeper, KEEPER_LEASE), count + 3);
+}
+END_TEST
+
+static bool is_set(void *flag)
+{
+    return *(bool *)flag;
+}
+
+/* The notice arrives during a question that gets no answer. A later holder's election may have been
+ * rolled back, so the bus must still wait for a whole lease. */
+START_TEST(notice_of_a_lost_connection_does_not_shorten_the_wait)
+{
+    char inbox[60];
+    keeper_lease(keeper, "other", 7, "");
+    hold();
+    await_answer(0);
+    struct evb_lease *lease = evb_container(evb_leases_of(bus)->next, struct evb_lease, node);
+    keeper_lease(keeper, "", 7, "");
+    keeper_answer(keeper, KEEPER_LEASE, "", 1);
+    int count = keeper_count(keeper, KEEPER_LEASE);
+    snprintf(inbox, sizeof inbox, "evbus:inbox:%s", evbus_node(bus));
+    for (int i = 0; i < 2; i++)
+        scripted_publish(server, inbox, "lease c", 7);
+    await_asked(count + 1);
+    ck_assert(run_until(base, is_set, &lease->noticed, suite_patience(10000)));
+
+    int64_t lost_ms = evb_clock_mono_ms();
+    scripted_close(server, SCRIPTED_PUBLISHER | SCRIPTED_SUBSCRIBER);
+    await_told("gained:self:8} ");
+    ck_assert_int_ge(evb_clock_mono_ms() - lost_ms, 1000);
 }
 END_TEST
 
@@ -697,6 +728,7 @@ int main(void)
     tcase_add_test(tests, takes_and_renews);
     tcase_add_test(tests, follows);
     tcase_add_test(tests, lets_the_holder_come_first);
+    tcase_add_test(tests, notice_of_a_lost_connection_does_not_shorten_the_wait);
     tcase_add_test(tests, no_memory_later);
     tcase_add_loop_test(tests, mode, 0, (int)EVB_COUNT(modes));
     tcase_add_loop_test(tests, place, 0, (int)EVB_COUNT(placed));
