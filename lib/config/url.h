@@ -34,7 +34,7 @@ struct evb_url {     /* texts owned, percent-decoded; NULL or -1: the URL does n
 /* 0; EVBUS_EINVAL; EVBUS_ENOMEM. The sentence begins
  * with `label` and quotes nothing of the URL: in a bad one a password may stand anywhere. */
 int evb_url_parse(const char *label, const char *text, struct evb_url *url);
-void evb_url_fini(struct evb_url *url); /* wipes */
+void evb_url_fini(struct evb_url *url);      /* wipes */
 bool evb_url_names_server(const char *text); /* it begins with the scheme of a Redis URL */
 
 #define EVB_URL_MEMORY_SYNTAX                                                                      \

@@ -90,7 +90,8 @@ static bool hold(struct evb_redis *redis, const struct message *message)
 
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, redis->stream.keys[EVB_KEY_PARTITIONS]);
-    if (!redis->held_bytes && !evb_asks_run(&redis->asks, EVB_SCRIPT_MASTER, &args, on_master, redis)) {
+    if (!redis->held_bytes &&
+        !evb_asks_run(&redis->asks, EVB_SCRIPT_MASTER, &args, on_master, redis)) {
         evb_free(held);
         return false;
     }
