@@ -147,7 +147,8 @@ static int on_job(evbus_sub *sub, evbus_event *event, void *user)
     (void)sub;
     if (database_is_down) {
         fate_of(ledger, event)->failed++;
-        return -1;
+        /* A claim's hour of retries would take minutes: test_claim_event.c has it. */
+        return kinds[ledger - ledgers].database == &tried_thrice ? 1 : -1;
     }
     fate_of(ledger, event)->handled++;
     ledger->last_handled_ms = since_outage_ms;
