@@ -95,6 +95,8 @@ static bool hold(struct evb_redis *redis, const struct message *message)
         evb_free(held);
         return false;
     }
+    if (!redis->held_bytes)
+        evb_list_init(&redis->held);
     evb_list_push(&redis->held, &held->node);
     redis->held_bytes += size;
     return true;
