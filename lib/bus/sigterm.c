@@ -112,6 +112,13 @@ static void note_progress(void)
         kill(getpid(), SIGTERM);
 }
 
+/* The process would end with the events that its other threads still publish. */
+static void refuse_events(struct evb_ahead *ahead, void *)
+{
+    struct evbus *bus = evb_container(ahead, struct evbus, ahead);
+    atomic_fetch_or(&bus->metrics.watches, EVB_WATCH_TERMINATED);
+}
+
 static void find_logging(struct evb_ahead *ahead, void *found)
 {
     *(bool *)found |= atomic_load(&evb_container(ahead, struct evbus, ahead)->log.level) > 0;
@@ -150,6 +157,7 @@ static void *run(void *)
 
     bool is_logging = false;
     evb_ahead_each(find_logging, &is_logging); /* it also waits until the list is unlocked */
+    evb_ahead_each(refuse_events, NULL);
     long long lost = evb_exit_send(note_progress);
     if (lost > 0 && is_logging)
         report(lost);
