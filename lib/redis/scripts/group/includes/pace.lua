@@ -76,9 +76,11 @@ local function count_copies(counts, newest_copy)
   return older < WINDOW and math.min(counts.pending, older + counts.retrying) or counts.pending
 end
 
--- Most look-backs are small. They end at once, and publishers then serve the group directly.
+-- Most look-backs are small. They end at once, and publishers then serve the group directly. Together they must not
+-- make memory short, because all copies would then be urgent.
 local function is_small(total)
   local in_use, most = memory_use()
+  if in_use and in_use > most / 2 then return false end
   return bytes_of(total, total) < math.min(LOOK_BACK_BYTES, in_use and (most - in_use) / 4 or math.huge)
 end
 
