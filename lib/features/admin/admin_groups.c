@@ -1,7 +1,7 @@
 /* admin_groups.c - reports the statistics of all groups, or of those whose type matches a pattern.
  * In each partition it reads the registry of groups, queries the groups in a pipeline, and counts
- * the dead letters. While Redis is full, a brief run finds the largest group without members for the
- * log. Loop only, except the functions of evbus.h. */
+ * the dead letters. While Redis is full, a brief run finds the largest group without members for
+ * the log. Loop only, except the functions of evbus.h. */
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
@@ -206,7 +206,8 @@ static bool ask_group(struct groups *all)
     return evb_redis_run(&part->redis, EVB_SCRIPT_GROUP, &args, evb_admin_reply, &all->base);
 }
 
-/* {waiting, in flight, redelivered, retrying, age, uncopied, bytes, member, its entries, idle ms, ...} */
+/* {waiting, in flight, redelivered, retrying, age, uncopied, bytes, member, its entries, idle ms,
+ * ...} */
 static bool take_group(struct groups *all, const struct evb_reply *reply)
 {
     struct row *row = all->rows.row[all->looked++];

@@ -1,5 +1,5 @@
-/* group_rescue.c - calls rescue.lua for each copy in the registry of groups, in turn with the copies
- * of this bus's members. Loop only. */
+/* group_rescue.c - calls rescue.lua for each copy in the registry of groups, in turn with the
+ * copies of this bus's members. Loop only. */
 #include "features/group/group_rescue.h"
 #include "features/group/group_announce.h"
 #include <stdio.h>

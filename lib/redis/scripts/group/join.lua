@@ -97,6 +97,11 @@ local function is_lost(id, delivered, newest)
       is_after(id, redis.call('HGET', registry, removed) or '0-0')
 end
 
+local function newest_after(id)
+  local entry = redis.pcall('XREVRANGE', stream, '+', '(' .. id, 'COUNT', 1)[1]
+  return entry and entry[1]
+end
+
 local is_copying = has_history and copy
 local is_full = (is_copying or start) and is_oom(redis.pcall('HSETNX', registry, '', '1'))
 allow_oom(registry)
@@ -117,9 +122,8 @@ if is_copying or has_history and not existed then
     begin_backfill()
   end
   -- Live jobs overtake an exact type's copy unless it is a look-back, so its first step does not wait.
-  if ARGV[18] == 'wait' and (existed or line or is_look_back(redis.call('HGET', registry, missed) or '')) then
-    budget = 0
-  end
+  local function may_wait() return existed or line or is_look_back(redis.call('HGET', registry, missed) or '') end
+  if ARGV[18] == 'wait' and may_wait() then budget = 0 end
   copied = continue_backfill()
   if used and copied ~= FINISHED then
     uncopied = count_uncopied(redis.call('HGET', registry, missed), state, history, line)
@@ -137,9 +141,7 @@ local delivered, all = info['last-delivered-id'], holders(stream, info, lacks_no
 if all.err then return all end
 local copied_ms = string.match(redis.call('HGET', registry, missed) or '', '^(%d+)%S+ %S+ paced')
 local counts = figures(stream, tonumber((redis.pcall('XLEN', stream))), all, line, known_entry ~= '' and now, copied_ms)
-local last_entry = known_entry ~= '' and counts.waiting ~= 0 and
-    redis.pcall('XREVRANGE', stream, '+', '(' .. delivered, 'COUNT', 1)[1]
-local newest = last_entry and last_entry[1] or delivered
+local newest = known_entry ~= '' and counts.waiting ~= 0 and newest_after(delivered) or delivered
 if has_loss == '1' or gap or existed and not created.err then redis.call('HSET', registry, lost, whole(now)) end
 local is_paused, lost_at = unpack(redis.call('HMGET', registry, paused, lost))
 local is_checked = is_first_call or checks == '!'

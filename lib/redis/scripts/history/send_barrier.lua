@@ -89,23 +89,7 @@ local function newest_drop(dropped, since)
   write('HDEL', state, 'dropped')
 end
 
--- Removes one step of entries (parts.lua), or about 100,000 if that is less. Returns the newest expired entry's
--- position once all are gone. Call it only if there is such an entry: otherwise Redis searches the whole stream.
-local function trim_by_age(first, length, last, measure_parts)
-  local FEW = 256 -- entries, which is more than a node of the stream has
-  local limit, step = whole(now - retention) .. '-0', 100000
-  local expired = redis.pcall('XREVRANGE', stream, '(' .. limit, '-', 'COUNT', 1)[1]
-  local from = number_of(first) - 1
-  local upto = expired and number_of(expired[1]) - from > FEW and step_for(measure_parts(first), 0)
-  if upto and upto < number_of(expired[1]) then
-    step = math.min(step, math.max(FEW, math.ceil((upto - from) * length / (number_of(last) - from))))
-  end
-  local removed = redis.pcall('XTRIM', stream, 'MINID', '~', limit, 'LIMIT', step)
-  if not expired or (tonumber(removed) or 0) >= step / 2 then return nil end
-  redis.pcall('XTRIM', stream, 'MINID', limit)
-  redis.pcall('HSET', state, 'gone', expired[1])
-  return expired[1]
-end
+--@include history/includes/barrier_age.lua
 
 -- Records a service's limits, and returns those that apply to it.
 local function adopt_limits(stored)
@@ -147,14 +131,6 @@ local function spare_unread(hold, first, last)
   return aged
 end
 
--- Extends any age limit to the events that groups have yet to copy.
-local function spare_owed(owed, first, last)
-  local aged = first_after(whole(now - retention) .. '-0') or number_of(last)
-  if stop_at_owed(aged, owed) == aged then return end
-  --@include history/includes/find_number.lua
-  retention = now - time_of(find_number(time_of(first), owed + 1) or first)
-end
-
 local function keep_alive()
   for _, key in ipairs({stream, state, latest}) do write('PEXPIRE', key, key_ttl) end
 end
@@ -185,8 +161,7 @@ if limits and first ~= '' and (is_full or mode == 'full' and is_refusal_current(
 end
 local function has_expired() return not read_only and first ~= '' and time_of(first) < now - retention end
 local aged = hold and spares and has_expired() and spare_unread(hold, first, last)
-local owed = not read_only and find_owed(now, row[15])
-if owed and has_expired() then spare_owed(owed, first, last) end
+local owed = not read_only and spare_owed(row[15], has_expired(), first, last)
 local function measure_parts(oldest_position)
   local is_counted, bytes = read_memory(row[13], string.match(last, '%d+$'))
   return read_parts(row[14], number_of(oldest_position) - 1, number_of(last), is_counted and bytes, '', false)
