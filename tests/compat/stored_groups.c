@@ -1,7 +1,8 @@
 /* stored_groups.c - the cases of stored.c for what 0.16.0 has added to groups. */
 #include "compat/stored.h"
 
-/* A new group's member dies while it copies the last hour's jobs. Later jobs wait behind them. */
+/* A new group's member dies while it copies the last hour's jobs. Later jobs wait behind them.
+ * Without the limit, so few jobs would be copied at once. */
 START_TEST(copy_of_earlier_jobs)
 {
     const char *pattern = variant_of(_i) ? "order.*" : "order.new";
@@ -9,7 +10,7 @@ START_TEST(copy_of_earlier_jobs)
     setup(_i, false);
     start(&member, first_kind, "");
     tell(&member, "publish order.new 1 1900 0");
-    tell(&member, "sub work later %s group=orders size=1", pattern);
+    tell(&member, "sub work later %s group=orders size=1 limit=1000", pattern);
     await(&member, NULL, "work", 1, 1);
     child_kill(&member);
     ck_assert(reply_has("HVALS evbus:group:{0}", " first "));

@@ -308,13 +308,12 @@ END_TEST
 /* What it says of values, a settings file may say. */
 START_TEST(dump_is_a_settings_file)
 {
-    setenv("EVBUS_KEY_PREFIX", "a # 'b:", 1);
+    const char *prefix = "key.prefix=a # 'b:";
     setenv("EVBUS_OUTBOX_FULL", "reject", 1);
     setenv("EVBUS_REDIS_HOST", "::1", 1);
     setenv("EVBUS_WIRE_FORMAT", "zkp", 1);
-    struct program *first = run(0, "config", "dump", "--json", NULL);
-    struct program *text = run(0, "config", "dump", NULL);
-    unsetenv("EVBUS_KEY_PREFIX");
+    struct program *first = run(0, "--set", prefix, "config", "dump", "--json", NULL);
+    struct program *text = run(0, "--set", prefix, "config", "dump", NULL);
     unsetenv("EVBUS_OUTBOX_FULL");
     unsetenv("EVBUS_REDIS_HOST");
     unsetenv("EVBUS_WIRE_FORMAT");
@@ -324,7 +323,7 @@ START_TEST(dump_is_a_settings_file)
     for (size_t i = 0; i < (size_t)evbus_config_count(); i++) {
         json_t *before = json_array_get(a, i), *after = json_array_get(b, i);
         ck_assert_str_eq(field(before, "value"), field(after, "value"));
-        if (!strstr(field(before, "origin"), "EVBUS_")) /* it stays unset */
+        if (!strcmp(field(before, "origin"), "default")) /* it stays unset */
             ck_assert_str_eq(field(before, "origin"), field(after, "origin"));
     }
     contains(field(row_of(b, "outbox.full"), "origin"), "again.conf:");

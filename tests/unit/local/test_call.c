@@ -63,6 +63,7 @@ START_TEST(stages_nest)
 {
     static const struct evb_stage inner = {begin_inner, end_inner},
                                   outer = {begin_outer, end_outer};
+    ck_assert_ptr_nonnull(evb_thread_self()); /* as in a delivery */
     long before = atomic_load(&memory_live);
     int returned = cases[_i].returned;
     evbus_sub *sub = sub_of(EVB_DELIVER_INLINE, handle, &returned);

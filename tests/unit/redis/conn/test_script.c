@@ -578,7 +578,7 @@ END_TEST
 #define MEMBER(name, ttl_ms)                                                                       \
     run(EVB_SCRIPT_MEMBER, "3", "g", "g:" name ":a", "bell", "a", name, ttl_ms, "control",         \
         "90000", "me", "0-0", "", NULL)
-#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0 0-0   0 0 }"
+#define NO_JOBS     "0-0 0-0 0-0 0 0 0 0 0 0 0 0 0-0   0 0  "
 #define WITH_GROUPS "7", "s", "t", "m", "l", "g", STREAM, "g:audit:a"
 #define TAGGED(...)                                                                                \
     run(EVB_SCRIPT_APPEND, WITH_GROUPS, "0", "1", "0", "60000", "100", "1000000", __VA_ARGS__, NULL)
@@ -659,9 +659,9 @@ END_TEST
 
 START_TEST(announces)
 {
-    ck_assert_str_eq(MEMBER("workers", "60000"), "{0 1 " NO_JOBS);
-    ck_assert_str_eq(MEMBER("workers", "60000"), "{1 0 " NO_JOBS);
-    ck_assert_str_eq(MEMBER("audit", "60000"), "{0 1 " NO_JOBS);
+    ck_assert_str_eq(MEMBER("workers", "60000"), "{0 1 " NO_JOBS "0}");
+    ck_assert_str_eq(MEMBER("workers", "60000"), "{1 0 " NO_JOBS "-1}");
+    ck_assert_str_eq(MEMBER("audit", "60000"), "{0 1 " NO_JOBS "-1}");
     const char *text = ask("HGET g %s", "a");
     ck_assert_msg(!strncmp(text, "workers=", 8) && strstr(text, " audit="), "%s", text);
     ck_assert_str_eq(ask("HGET g %s", ""), "1"); /* there are groups */

@@ -225,7 +225,7 @@ START_TEST(a_member_without_notices_learns_of_a_purge)
     beat("0");
     deliver("member%d", 100);
     server_command(server, "XGROUP CREATECONSUMER " STREAM " evbus %s", "(purged 7-7)");
-    ck_assert_msg(strstr(beat("0?"), " 7-7   0 0 }"), "%s", story);
+    ck_assert_msg(strstr(beat("0?"), " 7-7   0 0  -1}"), "%s", story);
 }
 END_TEST
 

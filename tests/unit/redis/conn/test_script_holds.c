@@ -102,6 +102,7 @@ START_TEST(no_limit_trims_an_attended_copy)
     ck_assert_int_ge(server_command(server, "XLEN s"), count);
 
     server_command(server, "HSET t %s %s", "hold group g:a", "1-1 1");
+    server_command(server, "HDEL t held");
     server_command(server, "HSET t owed %s", "0 0");
     add(_i, plain / 4);
     expect_about(plain);
