@@ -2,15 +2,17 @@
 #include "compat/stored.h"
 
 /* A new group's member dies while it copies the last hour's jobs. Later jobs wait behind them.
- * Without the limit, so few jobs would be copied at once. */
+ * So few jobs would be copied at once if more than half of Redis's memory were free. */
 START_TEST(copy_of_earlier_jobs)
 {
     const char *pattern = variant_of(_i) ? "order.*" : "order.new";
     struct child member;
     setup(_i, false);
+    server_command(server, "SETRANGE ballast 20000000 x");
+    server_command(server, "CONFIG SET maxmemory 38mb");
     start(&member, first_kind, "");
     tell(&member, "publish order.new 1 1900 0");
-    tell(&member, "sub work later %s group=orders size=1 limit=1000", pattern);
+    tell(&member, "sub work later %s group=orders size=1", pattern);
     await(&member, NULL, "work", 1, 1);
     child_kill(&member);
     ck_assert(reply_has("HVALS evbus:group:{0}", " first "));
