@@ -519,6 +519,7 @@ START_TEST(a_reread_skips_older_events_until_it_finds_a_later_one)
     int delivered = 0;
     struct evb_position at;
     w = (struct world){.kind = DURABLE};
+    publish(0);
     start_process();
     evbus_event older = event_of((struct entry){{1000, 2}, 0, 1}, EVBUS_ORIGIN_REPLAY);
     evbus_event later = event_of((struct entry){{5000, 3}, 0, 2}, EVBUS_ORIGIN_REPLAY);
