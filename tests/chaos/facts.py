@@ -125,7 +125,10 @@ def could_resend(run: Run, event: Event, failover: Failover) -> bool:
 
 
 def resumed_seconds(run: Run, event: Event, failover: Failover) -> float:
-    """For how long a stopped master acknowledged this publisher's events again. The window advances meanwhile."""
+    """For how long the window may have advanced on a stopped master that acknowledged this publisher's events again.
+
+    Heartbeats advance it too, and a stop during which the publisher awaited no reply counts as idle time.
+    """
     times = [at for other in failover.stale if other.publisher is event.publisher
              for at, _ in other.reports if failover.silent < at < failover.end]
     if not times:
@@ -133,8 +136,7 @@ def resumed_seconds(run: Run, event: Event, failover: Failover) -> float:
     # The stale entries are listed before the demotion. Later replies on the same connection are that master's too.
     last_listed = max(times)
     until = min([failover.end, *(at for at in event.publisher.mode_changes if at > last_listed)])
-    return max(at for other in run.events.values() if other.publisher is event.publisher
-               for at, _ in other.reports if at < until) - min(times)
+    return until - failover.silent
 
 
 def window_of(process: Process) -> int:
