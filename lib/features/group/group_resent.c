@@ -86,7 +86,7 @@ static bool may_wait(const struct evb_groups *all)
     return evb_clock_mono_ms() - all->up_ms < WAIT_MOST_MS;
 }
 
-/* An older job of its key has run since, and would otherwise have the last word. */
+/* Whether an older job with its key has run since. Skipping this one would leave the old state. */
 static bool is_overtaken(const struct held *held, const char *oldest)
 {
     return oldest && held->hold->entry.key[0] &&

@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 enum { EVB_TREND_STEP_MS = 15000 };
-/* Each step is compared with the one so many before it, so that rare events show a trend too. */
+/* The distance between compared steps. It exceeds one so that rare events also show a trend. */
 enum { EVB_TREND_SPAN = 3 };
 
 struct evb_trend {                   /* all zero: the subscription has no work */
