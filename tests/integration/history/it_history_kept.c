@@ -22,13 +22,13 @@ static void publish(evbus *from, const char *type, int publisher, int first, int
     ck_assert_int_eq(evbus_flush(from, suite_patience(SOON)), 0);
 }
 
-static void expect_zero(const char *command)
+static void expect_at_most(const char *command, long long limit)
 {
     struct wait wait = wait_for(SOON);
-    while (server_command(server, command) != 0 && wait_more(&wait))
+    long long count;
+    while ((count = server_command(server, command)) > limit && wait_more(&wait))
         ;
-    ck_assert_msg(server_command(server, command) == 0, "%s: %lld", command,
-                  server_command(server, command));
+    ck_assert_msg(count >= 0 && count <= limit, "%s: %lld", command, count);
 }
 
 /* ---- bounds ---- */
@@ -98,10 +98,11 @@ START_TEST(all_that_fits)
 }
 END_TEST
 
-/* A second after they came, by the fences of whoever is there; the last of each channel, too. */
+/* The heartbeat of any bus removes expired events. It also prunes the index of channels, until that
+ * is small enough to be kept for an hour (type_index.lua). */
 START_TEST(bounded_in_age)
 {
-    enum { CHANNELS = 3000 };
+    enum { CHANNELS = 3000, SMALL_INDEX = 300 };
     server = server_start(NULL);
     bus = server_bus(server, "history.ttl", "1s", "redis.ping.interval", "100ms", NULL);
     expect_connected(bus, SOON);
@@ -118,16 +119,17 @@ START_TEST(bounded_in_age)
         ck_assert_int_eq(length, CHANNELS);
         ck_assert_int_eq(latest, CHANNELS);
     }
-    expect_zero("XLEN " STREAM_KEY);
+    expect_at_most("XLEN " STREAM_KEY, 0);
     ck_assert_int_ge(now_us() - start, 1000000);
-    expect_zero("HLEN " STREAM_LATEST);
+    expect_at_most("HLEN " STREAM_LATEST, SMALL_INDEX);
     printf("figure: %d channels forgotten after %lld ms\n", CHANNELS,
            (long long)(now_us() - start) / 1000);
     bus_end(bus); /* it would trim the next event too */
     bus = server_bus(server, NULL);
-    publish(bus, "order.1", 0, 1, 1); /* and it goes on */
+    publish(bus, "order.0", 0, 1, 1); /* and it goes on */
     ck_assert_int_eq(stream_expect_sound(server, NULL).last, CHANNELS + 1);
-    ck_assert_int_eq(server_command(server, "HLEN " STREAM_LATEST), 1);
+    ck_assert_int_eq(server_command(server, "HEXISTS " STREAM_LATEST " evbus:events:order.0"), 1);
+    ck_assert_int_le(server_command(server, "HLEN " STREAM_LATEST), SMALL_INDEX + 1);
     bus_end(bus);
     server_free(server);
 }
