@@ -18,6 +18,7 @@ static evbus *bus;
 static struct peer *peer;
 static struct talk talk;
 static struct traffic *traffic;
+static int pace_us = PACE_US;
 static bool kept;  /* with history */
 static bool often; /* breaks follow each other within seconds: by default the waits would grow */
 
@@ -47,7 +48,7 @@ static void open_all(bool up, bool with_history)
         peer_ask(peer, "connected %d", suite_patience(SOON));
         talk_again(&talk, now_us());
     }
-    traffic = traffic_start(bus, PACE_US);
+    traffic = traffic_start(bus, pace_us);
 }
 
 static void close_all(enum traffic_promise promise, const char *what)
@@ -118,14 +119,17 @@ START_TEST(killed)
 }
 END_TEST
 
+/* After each restart, the bus resends all earlier events. At the full rate, each round on a slow
+ * machine would add more events than the one before, and the test would time that backlog. */
 START_TEST(restarted_often)
 {
     int rounds = suite_scaled(_i ? 50 : 100);
     double *after = times_of(rounds);
     often = true;
+    pace_us = 10 * PACE_US;
     open_all(true, !_i);
     for (int i = 0; i < rounds; i++) {
-        let_pass(40);
+        let_pass(10);
         server_kill(server);
         server_run(server);
         after[i] = talk_again(&talk, now_us());
