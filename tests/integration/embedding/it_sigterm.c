@@ -7,6 +7,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -121,6 +122,33 @@ START_TEST(interrupted_thread_may_hold_what_the_loop_needs)
 }
 END_TEST
 
+static int *accepted; /* shared with the child */
+
+/* The blocked loop keeps the process alive after the signal. */
+static void publish_after_the_signal(void)
+{
+    evbus *bus = open_watched("1h");
+    block_the_loop(bus);
+    publish_rows(bus);
+    raise(SIGTERM);
+
+    int rc;
+    for (*accepted = EVENTS; (rc = evbus_publish(bus, "row", "1")) > 0; ++*accepted)
+        nap_us(1000);
+    ck_assert_int_eq(rc, EVBUS_ECLOSED);
+    pthread_mutex_unlock(&shared);
+}
+
+START_TEST(publishing_fails_once_the_process_is_ending)
+{
+    accepted =
+        mmap(NULL, sizeof *accepted, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    ck_assert_ptr_ne(accepted, MAP_FAILED);
+    run_child(publish_after_the_signal);
+    expect_stored(*accepted);
+}
+END_TEST
+
 static void block_the_loop_for_good(void)
 {
     evbus *bus = open_watched("100ms");
@@ -212,6 +240,7 @@ int main(int argc, char **argv)
     suite_use_fixture(begin, end);
     suite_add(suite, NULL, all_buses_send_before_the_process_ends, 120);
     suite_add(suite, NULL, interrupted_thread_may_hold_what_the_loop_needs, 120);
+    suite_add(suite, NULL, publishing_fails_once_the_process_is_ending, 120);
     suite_add(suite, NULL, blocked_loop_delays_the_end_only_by_close_timeout, 120);
     suite_add(suite, NULL, idle_bus_ends_at_once, 120);
     suite_add(suite, NULL, handler_goes_with_the_last_bus_and_is_not_inherited, 120);
