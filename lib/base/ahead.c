@@ -12,7 +12,6 @@
 #include <evbus_test.h>
 #include <limits.h>
 #include <poll.h>
-#include <sched.h>
 #include <time.h>
 
 /* How long to wait for a handler to return. The time is counted in slices, so that a pause of the
@@ -312,19 +311,6 @@ int evb_ahead_turn(int64_t ms, void (*moved)(void *user), void *user)
 void evb_ahead_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user)
 {
     pthread_mutex_lock(&lock);
-    EVB_LIST_EACH(&buses, node)
-        fn(bus_of(node), user);
-    pthread_mutex_unlock(&lock);
-}
-
-void evb_ahead_try_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user)
-{
-    enum { ATTEMPTS = 100 };
-    for (int attempt = 1; pthread_mutex_trylock(&lock) != 0; attempt++) {
-        if (attempt == ATTEMPTS)
-            return;
-        sched_yield();
-    }
     EVB_LIST_EACH(&buses, node)
         fn(bus_of(node), user);
     pthread_mutex_unlock(&lock);

@@ -45,8 +45,6 @@ int evb_ahead_turn(int64_t ms, void (*moved)(void *user), void *user);
 struct evb_consumers evb_ahead_inspect(void);
 /* Calls `fn` for each bus, under the lock that keeps them alive. */
 void evb_ahead_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user);
-/* The same at exit, when the lock may never be released: it then does nothing. */
-void evb_ahead_try_each(void (*fn)(struct evb_ahead *ahead, void *user), void *user);
 int64_t evb_ahead_left_ms(void); /* monotonic: when a bus last ended; 0: never */
 
 /* Simulated time skips the heartbeats and renewals of idle buses. Both values are 0 otherwise. */

@@ -13,6 +13,7 @@
 #include "base/ending.h"
 #include "base/nested.h"
 #include "base/plural.h"
+#include "bus/bus_list.h"
 #include "bus/drops.h"
 #include "bus/last_send.h"
 #include "config/url.h"
@@ -45,13 +46,10 @@ static bool uses_tls(const struct evbus *bus)
     return evb_config_number(bus->config, EVB_CFG_TLS_ENABLED);
 }
 
-/* NULL: the pass leaves it out. The pid differs in a child that has run no fork handlers. */
-static struct evbus *select_bus(struct evb_ahead *ahead, const struct pass *pass)
+/* The pid differs in a child that has run no fork handlers. */
+static bool is_selected(const struct evbus *bus, const struct pass *pass)
 {
-    struct evbus *bus = evb_container(ahead, struct evbus, ahead);
-    if (atomic_load(&bus->pid) != getpid())
-        return NULL;
-    return !pass->is_tls_only || uses_tls(bus) ? bus : NULL;
+    return atomic_load(&bus->pid) == getpid() && (!pass->is_tls_only || uses_tls(bus));
 }
 
 /* Other callbacks interrupt the loop in the middle of its work, and the program's base has the
@@ -74,11 +72,10 @@ static bool must_send(struct evbus *bus, const struct pass *pass)
            !(uses_tls(bus) && evb_ending_is_shut());
 }
 
-static void find_unsent(struct evb_ahead *ahead, void *user)
+static void find_unsent(struct evbus *bus, void *user)
 {
     struct pass *pass = user;
-    struct evbus *bus = select_bus(ahead, pass);
-    pass->found = pass->found || (bus && must_send(bus, pass));
+    pass->found = pass->found || (is_selected(bus, pass) && must_send(bus, pass));
 }
 
 static void mute(struct evbus *bus)
@@ -89,11 +86,10 @@ static void mute(struct evbus *bus)
 }
 
 /* Before OpenSSL's cleanup, older hooks have yet to run, and may close the bus. */
-static void mute_and_send(struct evb_ahead *ahead, void *user)
+static void mute_and_send(struct evbus *bus, void *user)
 {
     struct pass *pass = user;
-    struct evbus *bus = select_bus(ahead, pass);
-    if (!bus)
+    if (!is_selected(bus, pass))
         return;
 
     if (!pass->is_tls_only || is_in_handler_on_loop(bus))
@@ -105,17 +101,17 @@ static void mute_and_send(struct evb_ahead *ahead, void *user)
 }
 
 /* The loop applies the limit too, unless a handler blocks it. */
-static void find_sending(struct evb_ahead *ahead, void *user)
+static void find_sending(struct evbus *bus, void *user)
 {
     struct pass *pass = user;
-    struct evbus *bus = select_bus(ahead, pass);
-    pass->found = pass->found || (bus && evb_last_send_is_running(bus) && must_send(bus, pass));
+    pass->found = pass->found ||
+                  (is_selected(bus, pass) && evb_last_send_is_running(bus) && must_send(bus, pass));
 }
 
-static bool any_bus(void (*find)(struct evb_ahead *ahead, void *user), struct pass *pass)
+static bool any_bus(void (*find)(struct evbus *bus, void *user), struct pass *pass)
 {
     pass->found = false;
-    evb_ahead_try_each(find, pass);
+    evb_bus_list_try_each(find, pass);
     return pass->found;
 }
 
@@ -126,7 +122,7 @@ static void send_all(bool is_tls_only, void (*on_wait)(void))
         return;
 
     int64_t since_ms = evb_clock_mono_ms() - waited_ms;
-    evb_ahead_try_each(mute_and_send, &pass);
+    evb_bus_list_try_each(mute_and_send, &pass);
     while (any_bus(find_sending, &pass)) {
         if (pass.nested)
             evb_nested_turn(pass.nested);
@@ -138,10 +134,9 @@ static void send_all(bool is_tls_only, void (*on_wait)(void))
     waited_ms = pass.waited_ms;
 }
 
-static void report_unsent(struct evb_ahead *ahead, void *pass)
+static void report_unsent(struct evbus *bus, void *pass)
 {
-    struct evbus *bus = select_bus(ahead, pass);
-    if (!bus || calls_log_function(bus) ||
+    if (!is_selected(bus, pass) || calls_log_function(bus) ||
         (!atomic_load(&bus->log.target) && !evb_log_is_unchosen(&bus->log)))
         return;
 
@@ -167,7 +162,7 @@ static void send_before_tls_cleanup(void)
 __attribute__((destructor(102))) static void exit_unload(void)
 {
     send_all(false, NULL);
-    evb_ahead_try_each(report_unsent, &(struct pass){0});
+    evb_bus_list_try_each(report_unsent, &(struct pass){0});
 }
 
 void evb_exit_watch(struct evbus *bus)
@@ -176,10 +171,9 @@ void evb_exit_watch(struct evbus *bus)
     atomic_store(&bus->pid, getpid());
 }
 
-static void add_unsaved(struct evb_ahead *ahead, void *sum)
+static void add_unsaved(struct evbus *bus, void *sum)
 {
-    struct evbus *bus = select_bus(ahead, &(struct pass){});
-    if (bus && has_server(bus) && !bus->owner)
+    if (is_selected(bus, &(struct pass){}) && has_server(bus) && !bus->owner)
         *(long long *)sum += evb_last_send_count_unsaved(bus);
 }
 
@@ -187,7 +181,7 @@ long long evb_exit_send(void (*on_wait)(void))
 {
     long long lost = 0;
     send_all(false, on_wait);
-    evb_ahead_try_each(add_unsaved, &lost);
+    evb_bus_list_try_each(add_unsaved, &lost);
     return lost;
 }
 

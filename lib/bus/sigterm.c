@@ -13,6 +13,7 @@
 #include "base/platform_fd.h"
 #include "base/plural.h"
 #include "base/thread.h"
+#include "bus/bus_list.h"
 #include "bus/exit.h"
 #include <poll.h>
 #include <signal.h>
@@ -95,15 +96,15 @@ static void on_sigterm(int number)
 
 /* ---- the thread ---- */
 
-static void find_blocked(struct evb_ahead *ahead, void *found)
+static void find_blocked(struct evbus *bus, void *found)
 {
-    *(bool *)found |= evb_loop_lag_ms(ahead->loop) > BLOCKED_MS;
+    *(bool *)found |= evb_loop_lag_ms(&bus->loop) > BLOCKED_MS;
 }
 
 static void note_progress(void)
 {
     bool is_blocked = false;
-    evb_ahead_each(find_blocked, &is_blocked);
+    evb_bus_list_each(find_blocked, &is_blocked);
     if (is_blocked)
         return;
 
@@ -113,15 +114,14 @@ static void note_progress(void)
 }
 
 /* The process would end with the events that its other threads still publish. */
-static void refuse_events(struct evb_ahead *ahead, void *)
+static void refuse_events(struct evbus *bus, void *)
 {
-    struct evbus *bus = evb_container(ahead, struct evbus, ahead);
     atomic_fetch_or(&bus->metrics.watches, EVB_WATCH_TERMINATED);
 }
 
-static void find_logging(struct evb_ahead *ahead, void *found)
+static void find_logging(struct evbus *bus, void *found)
 {
-    *(bool *)found |= atomic_load(&evb_container(ahead, struct evbus, ahead)->log.level) > 0;
+    *(bool *)found |= atomic_load(&bus->log.level) > 0;
 }
 
 /* Not logged, because the program's log function can no longer run. */
@@ -156,8 +156,8 @@ static void *run(void *)
         return NULL;
 
     bool is_logging = false;
-    evb_ahead_each(find_logging, &is_logging); /* it also waits until the list is unlocked */
-    evb_ahead_each(refuse_events, NULL);
+    evb_bus_list_each(find_logging, &is_logging); /* it also waits until the list is unlocked */
+    evb_bus_list_each(refuse_events, NULL);
     long long lost = evb_exit_send(note_progress);
     if (lost > 0 && is_logging)
         report(lost);
