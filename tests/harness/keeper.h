@@ -9,6 +9,9 @@
 #include "event/position.h"
 #include "harness/scripted.h"
 
+/* The last seven items of a barrier's reply, if there is nothing to report. */
+#define KEEPER_BARRIER_END ":0\r\n$0\r\n\r\n:0\r\n:0\r\n:0\r\n:0\r\n:0\r\n"
+
 enum { KEEPER_READ, KEEPER_FENCE, KEEPER_APPEND, KEEPER_CURSOR, KEEPER_LEASE, KEEPER_SCRIPTS };
 
 enum { KEEPER_MS = 1000000 }; /* its clock when it starts */

@@ -1,6 +1,7 @@
 /* it_hostile_wire.c - a server that sends what Redis never would, or answers what it may: counted,
  * the link comes back, the next good event arrives, memory stays bounded. */
 #include "harness/bus.h"
+#include "harness/keeper.h"
 #include "harness/process.h"
 #include "harness/recorder.h"
 #include "harness/rude.h"
@@ -253,9 +254,13 @@ static const struct {
     {"PUBLISH", "+OK\r\n", "protocol error: malformed reply to a heartbeat"},
     {"EVALSHA", "+OK\r\n", "protocol error: malformed reply to a heartbeat"},
     {"EVALSHA", "*0\r\n", "protocol error: malformed reply to a heartbeat"},
-    {"EVALSHA", "*8\r\n:1\r\n$1\r\ne\r\n$3\r\nx-y\r\n$0\r\n\r\n:1\r\n:1\r\n:1\r\n$3\r\n0-0\r\n",
+    {"EVALSHA",
+     "*15\r\n:1\r\n$1\r\ne\r\n$3\r\nx-y\r\n$0\r\n\r\n:1\r\n:1\r\n:1\r\n$3\r\n0-"
+     "0\r\n" KEEPER_BARRIER_END,
      "protocol error: malformed reply to a heartbeat"},
-    {"EVALSHA", "*8\r\n:0\r\n$1\r\ne\r\n$3\r\n0-0\r\n$0\r\n\r\n:-1\r\n:1\r\n:0\r\n$3\r\n0-0\r\n",
+    {"EVALSHA",
+     "*15\r\n:0\r\n$1\r\ne\r\n$3\r\n0-0\r\n$0\r\n\r\n:-1\r\n:1\r\n:0\r\n$3\r\n0-"
+     "0\r\n" KEEPER_BARRIER_END,
      "different servers"},
     {"PUBLISH", ":0\r\n", "different servers"},
 };

@@ -7,11 +7,10 @@
 --        not remove anything, or ""; the age (ms) of that refusal; the number of partitions; and "wait" if another
 --        partition may have a leader whose holds (holds.lua) are missing here
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1 (no stream),
---        server's time (ms), entries before this stream was made, position of the newest entry that was trimmed:
---        its time may be that of the next entry}, a ninth item, 1, if Redis is at maxmemory, a tenth if the state
---        has `unstored`, and an eleventh with the newest stamp in `dropped` (record_drops.lua). If the state has
---        `limits`, a service gets all these items, and then the limits of age, events and bytes that apply to it. If
---        there are holds to import (unreported.lua), it gets all that and a 1
+--        server's time (ms), entries before this stream was made, position of the newest entry that was trimmed (its
+--        time may be that of the next entry), 1 if Redis is at maxmemory, the state's `unstored` or "", the newest
+--        stamp in `dropped` (record_drops.lua), the limits of age, events and bytes that apply to a service if the state
+--        has `limits`, 1 if a service has holds to import (unreported.lua)}. A number that does not apply is 0
 --
 -- For an observer it writes nothing, and the epoch is "" until another bus has set it. Two more roles change nothing,
 -- and reply 1 or an error: "probe" checks whether the user may keep the history, and "probe-script" only whether it
@@ -153,7 +152,7 @@ if hold and spares then key_ttl = whole(HOLD_MS + DAY) end
 if awaits_holds then hold = '0-0' end
 local notes_since = math.min(now - retention, hold and spares and math.max(now - HOLD_MS, time_of(hold)) or math.huge)
 local dropped = newest_drop(row[7], notes_since)
-local unstored = update_unstored(row[6], last, notes_since) or dropped and ''
+local unstored = update_unstored(row[6], last, notes_since)
 
 local first, length, begun = oldest(number_of(last), read_only)
 if limits and first ~= '' and (is_full or mode == 'full' and is_refusal_current(yielded)) then
@@ -189,9 +188,6 @@ if hold and role == 'guest' and own_retention > 2 ^ 62 then -- it has no history
 end
 local receivers = redis.pcall(publish, channel, message)
 local heard = type(receivers) == 'table' and receivers.err or receivers
-if limits and (stored_limits or has_unreported) then
-  return {heard, epoch, last, first, length, now, begun, gone, is_full and 1 or 0, unstored or '', dropped or 0,
-          limits[1], limits[2], limits[3], has_unreported and 1 or nil}
-end
-return {heard, epoch, last, first, length, now, begun, gone,
-        is_full and 1 or unstored and 0 or nil, unstored or nil, dropped}
+local applied = limits and (stored_limits or has_unreported) and limits or {0, 0, 0}
+return {heard, epoch, last, first, length, now, begun, gone, is_full and 1 or 0, unstored or '', dropped or 0,
+        applied[1], applied[2], applied[3], limits and has_unreported and 1 or 0}

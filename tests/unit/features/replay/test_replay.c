@@ -618,8 +618,8 @@ static evbus_queue *start_late(const struct late_start *how, const char *options
         keeper_answer(keeper, KEEPER_FENCE, "", 1);
     if (how->heard == BARRIER_LOST)
         keeper_answer(keeper, KEEPER_FENCE,
-                      "*8\r\n:1\r\n$3\r\n1.5\r\n$9\r\n1000003-3\r\n$9\r\n1000001-1\r\n"
-                      ":3\r\n:1000003\r\n:0\r\n$3\r\n0-0\r\n",
+                      "*15\r\n:1\r\n$3\r\n1.5\r\n$9\r\n1000003-3\r\n$9\r\n1000001-1\r\n"
+                      ":3\r\n:1000003\r\n:0\r\n$3\r\n0-0\r\n" KEEPER_BARRIER_END,
                       1);
     if (how->heard == AFTER_BARRIER)
         keeper_after(keeper, KEEPER_FENCE, delay_reply, NULL);
