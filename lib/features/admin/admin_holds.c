@@ -49,7 +49,8 @@ static bool ask(struct evb_admin *base)
     struct import *call = import_of(base);
     struct evb_redis *redis = &base->part->redis;
     if (call->stage == SAVE) {
-        struct evb_hold hold = {call->name.data, call->position.data, call->unused_ms, true};
+        struct evb_checkpoint_hold hold = {call->name.data, call->position.data, call->unused_ms,
+                                           true};
         return evb_hold_save(redis, &hold, evb_admin_reply, base);
     }
 

@@ -15,7 +15,8 @@ const char *evb_hold_extension(struct evb_redis *redis)
     return has_age_limit ? "" : "extend";
 }
 
-bool evb_hold_save(struct evb_redis *redis, const struct evb_hold *hold, evb_ask_fn fn, void *user)
+bool evb_hold_save(struct evb_redis *redis, const struct evb_checkpoint_hold *hold, evb_ask_fn fn,
+                   void *user)
 {
     struct evb_args args = {0};
     evb_hold_add_keys(redis, &args.keys);

@@ -346,7 +346,7 @@ static void save_hold(struct evb_leader *leader, struct evb_position at)
     if (member->number > 1)
         evb_buf_printf(&name, " %d", member->number);
     evb_position_write(at, position);
-    struct evb_hold hold = {.name = name.data, .position = position};
+    struct evb_checkpoint_hold hold = {.name = name.data, .position = position};
     if (!name.failed && evb_hold_save(&leader->part->redis, &hold, evb_redis_ignore, NULL))
         leader->next_hold_ms = now_ms + HOLD_EVERY_MS;
     evb_buf_fini(&name);

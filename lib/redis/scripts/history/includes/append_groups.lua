@@ -14,11 +14,11 @@ if groups and groups[1] and size > 1 then
 end
 for k = 1, groups and #groups or 0 do
   local group = groups[k]
-  if group.hold and stores and group.hold(position) then
+  if group.extend_copy and stores and group.extend_copy(position) then
     result = result + 1
   elseif not group.pattern then
     local problem
-    if stores then group.hold = nil end
+    if stores then group.extend_copy = nil end
     for j = 1, size do problem = problem or call('XADD', group.stream, '*', 'e', jobs and jobs[j][2] or event).err end
     if problem then
       --@include includes/denied.lua

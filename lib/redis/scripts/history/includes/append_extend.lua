@@ -4,13 +4,13 @@
 -- That ends once the group has got a stored event directly, because the copy would repeat it. A backlog limit causes
 -- this, because it counts only what the group has.
 --
--- holder(field, copy): takes the name and the value of the registry's field. Returns nil, or a function that extends
--- the copy to a position and returns whether it could.
+-- extender_of(field, copy): takes the name and the value of the registry's field. Returns nil, or a function that
+-- extends the copy to a position and returns whether it could.
 --
 --@reads call, channel, latest, registry
 
 --@include includes/ids.lua
-local function holder(field, copy)
+local function extender_of(field, copy)
   local from, to, rest = string.match(copy, '^(%S+) (%S+)( .*)$')
   local newest = call('HGET', latest, channel)
   if type(newest) ~= 'string' or is_after(newest, to) then return nil end
