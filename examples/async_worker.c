@@ -18,9 +18,8 @@ static evbus *bus;
 static evbus_sub *jobs; /* NULL once the program is stopping */
 static int running;
 
-static void on_closed(int result, void *user)
+static void on_closed(int result, void *)
 {
-    (void)user;
     if (result < 0)
         warnx("%s", evbus_last_error());
     event_base_loopbreak(base);
@@ -49,9 +48,8 @@ static int publish_result(evbus_event *job)
     return rc;
 }
 
-static void finish_job(evutil_socket_t fd, short what, void *job)
+static void finish_job(evutil_socket_t, short, void *job)
 {
-    (void)fd, (void)what;
     printf("parcel for order %s\n", evbus_event_field(job, "id"));
     int rc = publish_result(job);
     rc = rc < 0 ? evbus_event_fail(job, -1, evbus_last_error()) : evbus_event_ack(job);
@@ -62,9 +60,8 @@ static void finish_job(evutil_socket_t fd, short what, void *job)
     close_if_finished();
 }
 
-static int start_job(evbus_sub *sub, evbus_event *job, void *user)
+static int start_job(evbus_sub *, evbus_event *job, void *)
 {
-    (void)sub, (void)user;
     if (evbus_event_field(job, "id") == NULL)
         return evbus_event_reject(job, "the order has no id");
     struct timeval duration = {WORK_MS / 1000, WORK_MS % 1000 * 1000L};
@@ -75,9 +72,8 @@ static int start_job(evbus_sub *sub, evbus_event *job, void *user)
     return EVBUS_LATER;
 }
 
-static void on_signal(evutil_socket_t number, short what, void *user)
+static void on_signal(evutil_socket_t, short, void *)
 {
-    (void)number, (void)what, (void)user;
     if (!jobs)
         return;
     evbus_unsubscribe(jobs); /* returns the unstarted jobs to the group */

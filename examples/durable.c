@@ -33,9 +33,8 @@ static int store(int folder, const char *id, const char *status)
 /* Gets the events in the order in which they reached Redis. Different publishers have no common
  * order, least of all after an outage: with several, put a version number in the data, and store
  * only higher ones. It must be idempotent, because a crash repeats the latest events. */
-static int project(evbus_sub *sub, evbus_event *event, void *folder)
+static int project(evbus_sub *, evbus_event *event, void *folder)
 {
-    (void)sub;
     const char *id = evbus_event_field(event, "id");
     if (!id || !id[0] || strlen(id) > 20 || id[strspn(id, "0123456789")])
         return evbus_event_reject(event, "the order has no numeric id"); /* logged and skipped */
@@ -45,9 +44,8 @@ static int project(evbus_sub *sub, evbus_event *event, void *folder)
     return 0;
 }
 
-static int report_gap(evbus_sub *sub, evbus_event *event, void *user)
+static int report_gap(evbus_sub *, evbus_event *event, void *)
 {
-    (void)sub, (void)user;
     warnx("the projection may be incomplete: %s", evbus_event_field(event, "reason"));
     return 0;
 }

@@ -15,17 +15,15 @@
 
 static volatile sig_atomic_t is_ending;
 
-static void on_sigterm(int number)
+static void on_sigterm(int)
 {
-    (void)number;
     is_ending = 1;
 }
 
-static int on_tick(evbus_sub *sub, evbus_event *event, void *user)
+static int on_tick(evbus_sub *, evbus_event *event, void *user)
 {
     const char *data = evbus_event_data(event, NULL);
     long *last = user, number = data ? strtol(data, NULL, 10) : 0;
-    (void)sub;
     if (number < 1)
         return -1; /* not a numbered tick */
     if (*last && number > 1 && number - 1 != *last)
@@ -37,9 +35,8 @@ static int on_tick(evbus_sub *sub, evbus_event *event, void *user)
 }
 
 /* evbus.mode reports a lost or restored connection, and evbus.gap events that may be lost. */
-static int on_news(evbus_sub *sub, evbus_event *event, void *user)
+static int on_news(evbus_sub *, evbus_event *event, void *)
 {
-    (void)sub, (void)user;
     printf("%s %s\n", evbus_event_type(event), evbus_event_data(event, NULL));
     return 0;
 }

@@ -70,9 +70,8 @@ static int schedule(int folder, long id, const char *token, const char *found_by
 }
 
 /* Gets events and polls, one at a time, and only in the leader. */
-static int on_task(evbus_sub *sub, evbus_event *event, void *tasks)
+static int on_task(evbus_sub *, evbus_event *event, void *tasks)
 {
-    (void)sub;
     const char *token = evbus_event_attr(event, "evbus.fence");
     const char *id = evbus_event_field(event, "id");
     if (strcmp(evbus_event_type(event), "evbus.poll") != 0)

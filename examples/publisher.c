@@ -48,9 +48,8 @@ static evbus *open_bus(const char *folder)
     return bus;
 }
 
-static void end_input(int number)
+static void end_input(int)
 {
-    (void)number;
     dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO);
 }
 

@@ -16,9 +16,8 @@
 #include <stdio.h>
 
 /* Runs on the bus's thread, so it must not block. Slow handlers need deliver=workers. */
-static int apply_config(evbus_sub *sub, evbus_event *event, void *bus)
+static int apply_config(evbus_sub *, evbus_event *event, void *bus)
 {
-    (void)sub;
     const char *version = evbus_event_field(event, "version");
     if (version == NULL)
         return -1; /* logged, and not retried */
@@ -30,18 +29,16 @@ static int apply_config(evbus_sub *sub, evbus_event *event, void *bus)
 }
 
 /* The mode is "degraded" while Redis is unreachable, and "hybrid" while it is connected. */
-static int report_mode(evbus_sub *sub, evbus_event *event, void *user)
+static int report_mode(evbus_sub *, evbus_event *event, void *)
 {
-    (void)sub, (void)user;
     printf("mode: %s\n", evbus_event_field(event, "to"));
     return 0;
 }
 
 /* The bus could not recover some events. This handler must not block either, so notify a thread of
  * your own, which reloads your state from its source. */
-static int report_gap(evbus_sub *sub, evbus_event *event, void *user)
+static int report_gap(evbus_sub *, evbus_event *event, void *)
 {
-    (void)sub, (void)user;
     printf("gap: %s\n", evbus_event_field(event, "reason"));
     return 0;
 }

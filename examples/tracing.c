@@ -61,10 +61,9 @@ static void end(const char *name, const evbus_event *event, int failed)
                (double)(now.tv_nsec - span->began.tv_nsec) / 1e6);
 }
 
-static void on_step(int step, evbus_event *event, int result, void *user)
+static void on_step(int step, evbus_event *event, int result, void *)
 {
     char text[64];
-    (void)user;
     if (strncmp(evbus_event_type(event), "evbus.", 6) == 0)
         return; /* the bus's own news */
     if (step == EVBUS_TRACE_PUBLISH || step == EVBUS_TRACE_HANDLE)
@@ -80,16 +79,14 @@ static void on_step(int step, evbus_event *event, int result, void *user)
         end("handle", event, result != 0);
 }
 
-static int on_order(evbus_sub *sub, evbus_event *order, void *bus)
+static int on_order(evbus_sub *, evbus_event *, void *bus)
 {
-    (void)sub, (void)order;
     int rc = evbus_publish(bus, "invoice.created", NULL); /* inherits the order's correlation id */
     return rc < 0 ? rc : 0;
 }
 
-static int on_invoice(evbus_sub *sub, evbus_event *invoice, void *user)
+static int on_invoice(evbus_sub *, evbus_event *, void *)
 {
-    (void)sub, (void)invoice, (void)user;
     return 0;
 }
 

@@ -5,9 +5,8 @@
 #include <stdio.h>
 
 /* Runs on several threads at once, and must be idempotent. */
-static int send_invoice(evbus_sub *sub, evbus_event *job, void *bus)
+static int send_invoice(evbus_sub *, evbus_event *job, void *bus)
 {
-    (void)sub;
     const char *order = evbus_event_field(job, "id");
     if (order == NULL)
         return -1; /* retried, and then a dead letter */

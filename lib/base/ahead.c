@@ -300,9 +300,8 @@ int evb_ahead_advance_all(int64_t ms, void (*moved)(void *user), void *user)
     return next_ms < 0 || idle ? next_ms : await_consumers();
 }
 
-int evb_ahead_turn(int64_t ms, void (*moved)(void *user), void *user)
+int evb_ahead_turn(int64_t, void (*moved)(void *user), void *user)
 {
-    (void)ms;
     if (moved)
         moved(user);
     return turn_loops();

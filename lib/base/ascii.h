@@ -5,7 +5,6 @@
 #ifndef EVB_ASCII_H
 #define EVB_ASCII_H
 #include <stdarg.h>
-#include <stdbool.h>
 #include <string.h>
 
 static inline char evb_ascii_lower(char c)

@@ -2,7 +2,6 @@
  * members, which the next name searches. Called on any thread that reads an event's data. */
 #include "base/json_path.h"
 #include "base/json.h"
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

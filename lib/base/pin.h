@@ -4,7 +4,6 @@
  */
 #ifndef EVB_PIN_H
 #define EVB_PIN_H
-#include <stdbool.h>
 
 /* The plugin's destructors have begun to run, and no pin can keep it loaded. */
 bool evb_pin_is_too_late(void);

@@ -2,7 +2,6 @@
  * links its own copy, so this module uses nothing else of the library. Pure; any thread. */
 #ifndef EVB_PLAIN_TEXT_H
 #define EVB_PLAIN_TEXT_H
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -291,9 +291,8 @@ int evb_platform_thread_id(void)
     return 0;
 }
 
-bool evb_platform_thread_is_running(int id)
+bool evb_platform_thread_is_running(int)
 {
-    (void)id;
     return false;
 }
 
@@ -338,9 +337,8 @@ void evb_platform_close_resolver(void)
 {
 }
 
-void evb_platform_discard_resolver(void *resolver)
+void evb_platform_discard_resolver(void *)
 {
-    (void)resolver;
 }
 
 #endif

@@ -10,7 +10,6 @@
 #define EVB_PLATFORM_H
 #include <locale.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>

@@ -99,9 +99,8 @@ int evb_fd_of_event_base(const int *candidates, int count, int *taken)
 #else
 
 /* With kqueue, libevent takes only the queue, which a child does not inherit. */
-int evb_fd_of_event_base(const int *candidates, int count, int *taken)
+int evb_fd_of_event_base(const int *, int, int *)
 {
-    (void)candidates, (void)count, (void)taken;
     return 0;
 }
 

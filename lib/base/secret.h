@@ -4,7 +4,6 @@
  */
 #ifndef EVB_SECRET_H
 #define EVB_SECRET_H
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Where a secret seems to begin: in a URL's login, after "password=", or in a PEM key. NULL:

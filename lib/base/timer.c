@@ -16,12 +16,10 @@ static int64_t extension_ms(const struct evb_timer *timer)
     return late_ms < LATE_MS ? 0 : evb_min(late_ms, timer->grace_ms);
 }
 
-static void on_event(evutil_socket_t fd, short what, void *arg)
+static void on_event(evutil_socket_t, short, void *arg)
 {
     struct evb_timer *timer = arg;
     struct evb_loop *loop = timer->loop;
-    (void)fd;
-    (void)what;
     if (evb_loop_is_forked(loop))
         return;
     evb_loop_begin(loop);
@@ -94,11 +92,10 @@ struct timers {
     const enum evb_timer_kind *early; /* makes the timers of this kind due; or NULL */
 };
 
-static int find_timer(const struct event_base *base, const struct event *event, void *arg)
+static int find_timer(const struct event_base *, const struct event *event, void *arg)
 {
     struct timers *found = arg;
     struct evb_timer *timer = event_get_callback_arg(event);
-    (void)base;
     if (event_get_callback(event) != on_event || timer->loop != found->loop || !timer->at_ms)
         return 0;
     if (found->early && timer->kind == *found->early)

@@ -8,9 +8,8 @@ enum { QUERY_WAIT_MS = 1000 }; /* a full Redis may never accept the events */
 
 /* ---- queries ---- */
 
-static void on_mark(int result, void *mark)
+static void on_mark(int, void *mark)
 {
-    (void)result;
     *(struct evb_item **)mark = NULL;
 }
 

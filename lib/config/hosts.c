@@ -3,7 +3,6 @@
 #include "base/ascii.h"
 #include "base/err.h"
 #include <evbus.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -2,7 +2,6 @@
  * thread at a time. */
 #ifndef EVB_CONFIG_MISTAKES_H
 #define EVB_CONFIG_MISTAKES_H
-#include <stdbool.h>
 
 struct evb_mistake; /* a list; NULL is the empty one */
 

@@ -17,7 +17,6 @@
 #include "base/buf.h"
 #include "event/codec.h"
 #include "event/event.h"
-#include <stdbool.h>
 #include <stdint.h>
 
 /* An envelope written by evb_codec_write(), as input for a bundle. */

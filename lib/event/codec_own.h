@@ -5,7 +5,6 @@
 #ifndef EVB_CODEC_OWN_H
 #define EVB_CODEC_OWN_H
 #include "event/event.h"
-#include <stdbool.h>
 
 bool evb_is_node(const char *text); /* true if it begins with EVB_NODE_LENGTH hex digits */
 /* Fills an event, whose type is already set, from the envelope at begin..end. The envelope must be

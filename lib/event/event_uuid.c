@@ -2,7 +2,6 @@
 #include "event/event_uuid.h"
 #include "base/fork.h"
 #include "base/rand.h"
-#include <stdbool.h>
 #include <string.h>
 
 static inline char hex_digit(int value)

@@ -260,9 +260,8 @@ static void note_failure(struct attempts *attempts, const evbus_event *event, co
                                                        .sub = retrier->sub, .failed = event});
 }
 
-static void ignore_follow_ups(struct evb_input *input, bool safe)
+static void ignore_follow_ups(struct evb_input *, bool)
 {
-    (void)input, (void)safe;
 }
 
 /* Returns the delay before the next attempt, or -1 if there is none. */

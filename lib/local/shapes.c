@@ -4,7 +4,6 @@
 #include "base/err.h"
 #include "event/match.h"
 #include <evbus.h>
-#include <stdbool.h>
 #include <string.h>
 
 struct shape {

@@ -67,9 +67,8 @@ static int64_t backlog_withdraw(struct evb_sub_backlog *backlog, const struct ev
     return count + evb_fifo_withdraw(&backlog->fifo, which);
 }
 
-static bool select_all(evbus_event *event, void *user)
+static bool select_all(evbus_event *, void *)
 {
-    (void)event, (void)user;
     return true;
 }
 

@@ -98,10 +98,9 @@ static int inject(const struct evb_memory_host *host, const char *url, enum evb_
 }
 
 /* These stores read the buses' clock, so they need not know the step. */
-static struct evb_activity wait_all_idle(int64_t step_ms, void *user)
+static struct evb_activity wait_all_idle(int64_t, void *)
 {
     struct evb_activity all = {.due_ms = INT_MAX};
-    (void)step_ms, (void)user;
     lock_stores();
     for (struct named *store = running; store; store = store->next) {
         struct evb_activity one = evb_store_server_wait_idle(store->server);

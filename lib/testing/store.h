@@ -4,7 +4,6 @@
  */
 #ifndef EVB_STORE_H
 #define EVB_STORE_H
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef ATTRS_H
 #define ATTRS_H
 #include <evbus.h>
-#include <stdbool.h>
 
 enum { ATTRS_MAX = 64 };
 

@@ -65,12 +65,11 @@ static int64_t now_us(void)
 }
 
 /* Data begins with the time of its publishing. */
-static int on_event(evbus_sub *sub, evbus_event *event, void *user)
+static int on_event(evbus_sub *, evbus_event *event, void *user)
 {
     struct bench *bench = user;
     const char *data = evbus_event_data(event, NULL);
     int64_t at = atomic_fetch_add(&bench->came, 1);
-    (void)sub;
     if (at < bench->events)
         bench->took_us[at] = now_us() - strtoll(data + strlen("{\"at\":"), NULL, 10);
     if (at + 1 == bench->events) {

@@ -9,9 +9,8 @@ static const struct cli_flag flags[] = {
     {0, NULL, NULL, NULL, NULL},
 };
 
-static int take(void *wait_ms, int letter, char *value)
+static int take(void *wait_ms, int, char *value)
 {
-    (void)letter;
     return cli_duration(value, 1, INT32_MAX, wait_ms);
 }
 

@@ -2,7 +2,6 @@
  * JSON objects, one after another or in arrays. Main thread. */
 #ifndef ENVELOPES_H
 #define ENVELOPES_H
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

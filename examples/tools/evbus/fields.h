@@ -3,7 +3,6 @@
 #ifndef FIELDS_H
 #define FIELDS_H
 #include <jansson.h>
-#include <stdbool.h>
 
 /* The string, borrowed from the object, or else `missing`. */
 static inline const char *field_text(const json_t *object, const char *key, const char *missing)

@@ -9,7 +9,6 @@
 #define FLOW_H
 #include <evbus.h>
 #include <jansson.h>
-#include <stdbool.h>
 
 struct flow_step {
     evbus_event *event; /* ref */

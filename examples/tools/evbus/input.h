@@ -1,7 +1,6 @@
 /* input.h - text from files and pipes, as shells and editors write it. Main thread. */
 #ifndef INPUT_H
 #define INPUT_H
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -69,7 +69,7 @@ static bool collect(json_t *job, void *found)
 }
 
 /* The envelope is inserted as text, so that its numbers keep their digits. */
-static bool print_job(json_t *job, void *unused)
+static bool print_job(json_t *job, void *)
 {
     json_t *envelope = json_incref(json_object_get(job, "envelope"));
     json_object_del(job, "envelope");
@@ -77,7 +77,6 @@ static bool print_job(json_t *job, void *unused)
     bool is_built =
         members && asprintf(&line, "{%s,\"event\":%s}", members,
                             json_is_string(envelope) ? json_string_value(envelope) : "null") >= 0;
-    (void)unused;
     if (is_built) {
         print_json_text(stdout, line);
         free(line);

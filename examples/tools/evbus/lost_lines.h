@@ -2,7 +2,6 @@
  * lines with the same outcome form a range. One thread at a time. */
 #ifndef LOST_LINES_H
 #define LOST_LINES_H
-#include <stdbool.h>
 #include <stdint.h>
 
 struct lost_lines {

@@ -4,7 +4,6 @@
  */
 #ifndef OUTPUT_H
 #define OUTPUT_H
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef PORTABLE_H
 #define PORTABLE_H
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <sys/types.h>

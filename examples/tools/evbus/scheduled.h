@@ -3,7 +3,6 @@
 #ifndef SCHEDULED_H
 #define SCHEDULED_H
 #include <evbus.h>
-#include <stdbool.h>
 #include <stdio.h>
 
 /* As print_json(), with the mark. */

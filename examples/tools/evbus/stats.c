@@ -30,10 +30,9 @@ struct stats {
     int64_t before_ms;
 };
 
-static int take(void *state, int letter, char *value)
+static int take(void *state, int letter, char *)
 {
     struct stats *stats = state;
-    (void)value;
     stats->watch = stats->watch || letter == FLAG_WATCH;
     stats->prometheus = stats->prometheus || letter == FLAG_PROMETHEUS;
     return 0;

@@ -39,10 +39,8 @@ static void notify(struct evb_op *op, int result, void *text)
     evb_free(text);
 }
 
-static void discard(struct evb_op *op, int result, void *text)
+static void discard(struct evb_op *, int, void *text)
 {
-    (void)op;
-    (void)result;
     evb_free(text);
 }
 
@@ -174,9 +172,8 @@ static int open_admin(struct evbus *bus)
 
 /* Resends interrupted calls, except those whose caller has timed out and expects no further
  * effect. */
-static void on_link_up(struct evb_partition *part, int64_t away_us)
+static void on_link_up(struct evb_partition *part, int64_t)
 {
-    (void)away_us;
     EVB_LIST_EACH(&admins_of(part->bus)->calls, node) {
         struct evb_admin *call = evb_container(node, struct evb_admin, op.node);
         if (call->part != part || call->pending)

@@ -124,10 +124,9 @@ static void take(struct evb_admin *base, const struct evb_reply *reply)
 }
 
 /* After a failure, barriers still find the key, so the import is repeated. */
-static void on_imported(int result, void *user)
+static void on_imported(int, void *user)
 {
     struct imports *imports = user;
-    (void)result;
     imports->next_ms = evb_clock_mono_ms() + PAUSE_MS;
 }
 
@@ -163,9 +162,8 @@ static void on_heartbeat(struct evbus *bus)
         start_import(bus);
 }
 
-static void on_link_up(struct evb_partition *part, int64_t away_us)
+static void on_link_up(struct evb_partition *part, int64_t)
 {
-    (void)away_us;
     on_heartbeat(part->bus);
 }
 

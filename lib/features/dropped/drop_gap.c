@@ -259,9 +259,8 @@ static void look(struct evbus *bus)
         look_at(&all[i]);
 }
 
-static void on_link_up(struct evb_partition *part, int64_t away_us)
+static void on_link_up(struct evb_partition *part, int64_t)
 {
-    (void)away_us;
     look(part->bus);
 }
 

@@ -129,9 +129,8 @@ static void look(struct evbus *bus)
             send_notes(&all[i]);
 }
 
-static void on_link_up(struct evb_partition *part, int64_t away_us)
+static void on_link_up(struct evb_partition *part, int64_t)
 {
-    (void)away_us;
     look(part->bus);
 }
 

@@ -315,10 +315,9 @@ static int open_stores(struct evbus *bus)
     return rc;
 }
 
-static void on_link_up(struct evb_partition *part, int64_t away_us)
+static void on_link_up(struct evb_partition *part, int64_t)
 {
     struct store *store = store_of(part);
-    (void)away_us;
     store->part = part;
     store->upkeep = UPKEEP_IDLE;
     send_calls(store);

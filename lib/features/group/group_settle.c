@@ -293,11 +293,10 @@ static void log_dead_letter(const struct evb_group *group, const struct evb_hold
                                 .letter = letter});
 }
 
-static void on_dead(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+static void on_dead(evbus_event *event, int outcome, int error, int64_t, void *user)
 {
     struct evb_hold *hold = user;
     struct evb_group *group = hold->group;
-    (void)receivers;
     if (evb_list_empty(&hold->node)) {
         evb_hold_unref(hold);
         return;

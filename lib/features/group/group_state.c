@@ -43,10 +43,9 @@ bool evb_group_command(struct evb_group *group, const char *const words[], evb_a
     return tally(group, evb_redis_send(group->all->redis, words, fn, group));
 }
 
-void evb_group_on_reply(const struct evb_reply *reply, void *user)
+void evb_group_on_reply(const struct evb_reply *, void *user)
 {
     const struct evb_group *group = user;
-    (void)reply;
     evb_group_arm(group->all); /* closing may have waited for it */
 }
 

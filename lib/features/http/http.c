@@ -38,9 +38,8 @@ static struct evb_http *http_of(const struct evbus *bus)
 /* ---- responses ---- */
 
 /* Liveness only shows that the loop responds. */
-static char *live(const struct evbus *bus)
+static char *live(const struct evbus *)
 {
-    (void)bus;
     return evb_strdup("{\"live\":true}\n");
 }
 

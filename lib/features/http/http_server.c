@@ -193,11 +193,10 @@ static bool watch(struct connection *connection)
     return connection->event && event_add(connection->event, &idle) == 0;
 }
 
-static void on_ready(evutil_socket_t fd, short what, void *arg)
+static void on_ready(evutil_socket_t, short what, void *arg)
 {
     struct connection *connection = arg;
     struct evb_http_server *server = connection->server;
-    (void)fd;
     if (evb_loop_is_forked(server->loop))
         return;
     if (what != EV_TIMEOUT && advance(connection) && watch(connection))
@@ -264,10 +263,9 @@ static void on_retry(void *user)
             evb_errno_text(server->error), RETRY_MS);
 }
 
-static void on_accept(evutil_socket_t listener, short what, void *arg)
+static void on_accept(evutil_socket_t listener, short, void *arg)
 {
     struct evb_http_server *server = arg;
-    (void)what;
     if (evb_loop_is_forked(server->loop))
         return;
     if (!make_room(server)) {

@@ -112,10 +112,9 @@ static void warn_of_long_schedule(const struct evb_retrier *retrier)
             retrier->sub->entry->pattern, (long long)plan->most, retry - 1);
 }
 
-static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
+static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *)
 {
     struct evbus *bus = sub->keeper;
-    (void)pattern;
     if (!evb_sub_options_retry_in_place(options))
         return 0;
     struct backoff *backoff = evb_calloc(1, sizeof *backoff);

@@ -250,9 +250,8 @@ static void start_timer(struct evb_job *job)
         evb_timer_set(&orphans->timer, SEARCH_MS);
 }
 
-static void on_link_up(struct evb_partition *part, int64_t away_us)
+static void on_link_up(struct evb_partition *part, int64_t)
 {
-    (void)away_us;
     atomic_fetch_add(&orphans_of(part->bus)->connects, 1);
     if (part->bus->directory && may_send(part->bus))
         request_search(orphans_of(part->bus));

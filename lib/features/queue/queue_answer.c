@@ -27,15 +27,13 @@ static struct question *question_of(struct evb_delivery *delivery)
     return evb_container(delivery, struct question, answered.delivery);
 }
 
-static bool begin(struct evb_delivery *delivery)
+static bool begin(struct evb_delivery *)
 {
-    (void)delivery;
     return true;
 }
 
-static int settle(evbus_event *event, const struct evb_result *result)
+static int settle(evbus_event *, const struct evb_result *)
 {
-    (void)event, (void)result;
     return evb_fail(EVBUS_EINVAL, "an answer of a queue is not a delivery to a group (group=)");
 }
 
@@ -176,9 +174,8 @@ bool evb_queue_notify(evbus_queue *queue, int64_t tag, int64_t result, const cha
 }
 
 /* The answer that reports the end of a subscription with ack=explicit is made in advance. */
-static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
+static int attach(evbus_sub *sub, const struct evb_sub_options *, const char *)
 {
-    (void)options, (void)pattern;
     if (!sub->extra->explicit)
         return 0;
     struct question *question = question_new(sub->queue, sub->tag, true, "evbus_queue_subscribe");

@@ -68,15 +68,13 @@ static int64_t room(void *user)
 }
 
 /* The successor reports the loss. */
-static void on_lost(const struct evb_lost *lost, void *user)
+static void on_lost(const struct evb_lost *, void *user)
 {
-    (void)lost;
     finish(user);
 }
 
-static void on_failed(const char *error, void *user)
+static void on_failed(const char *, void *user)
 {
-    (void)error;
     finish(user);
 }
 

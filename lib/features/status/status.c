@@ -92,9 +92,8 @@ static bool on_inbox(struct evbus *bus, const struct evb_reply *payload)
 }
 
 /* A request can arrive during the handshake. */
-static void on_link_up(struct evb_partition *part, int64_t away_us)
+static void on_link_up(struct evb_partition *part, int64_t)
 {
-    (void)away_us;
     answer_round(evb_status_of(part->bus));
 }
 
@@ -167,14 +166,13 @@ static void free_status(struct evbus *bus)
     evb_free(status->channel);
 }
 
-static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *pattern)
+static int attach(evbus_sub *sub, const struct evb_sub_options *options, const char *)
 {
     const char *const roles[][2] = {{"group", options->group},
                                     {"leader", options->leader},
                                     {"durable", options->durable},
                                     {"claim", options->claim}};
     size_t i = 0;
-    (void)pattern;
     while (i < EVB_COUNT(roles) && !roles[i][1])
         i++;
     if (i == EVB_COUNT(roles))

@@ -5,7 +5,6 @@
  */
 #ifndef EVB_REDIS_CA_PATHS_H
 #define EVB_REDIS_CA_PATHS_H
-#include <stdbool.h>
 #include <stddef.h>
 
 /* OpenSSL reads a directory's certificates only when it needs them, and ignores errors. Returns

@@ -95,19 +95,17 @@ static void continue_handshake(struct evb_conn *conn, const struct evb_reply *re
         become_ready(conn);
 }
 
-static void on_reply(struct evb_link *link, const struct evb_reply *reply, void *user)
+static void on_reply(struct evb_link *, const struct evb_reply *reply, void *user)
 {
     struct evb_conn *conn = user;
-    (void)link;
     if (conn->state == EVB_CONN_READY)
         conn->type->reply(reply, conn->user);
     else
         continue_handshake(conn, reply);
 }
 
-static void on_down(struct evb_link *link, int error, const char *why, void *user)
+static void on_down(struct evb_link *, int error, const char *why, void *user)
 {
-    (void)link;
     evb_conn_fail(user, error, why);
 }
 

@@ -7,7 +7,6 @@
 #ifndef EVB_REDIS_INTAKE_H
 #define EVB_REDIS_INTAKE_H
 #include "redis/conn/resp.h"
-#include <stdbool.h>
 #include <stddef.h>
 
 /* The longest incomplete message or entry that is kept in the buffer; longer ones go to hiredis.

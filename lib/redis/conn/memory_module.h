@@ -4,7 +4,6 @@
  */
 #ifndef EVB_REDIS_MEMORY_MODULE_H
 #define EVB_REDIS_MEMORY_MODULE_H
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The module is not linked against libevbus, because a process may hold several copies of it. */

@@ -4,7 +4,6 @@
  */
 #ifndef EVB_REDIS_PASSWORD_FILE_H
 #define EVB_REDIS_PASSWORD_FILE_H
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { EVB_PASSWORD_MOST = 65536 }; /* bytes; also limits the file */

@@ -50,12 +50,9 @@ static void on_up(struct evb_link *link, void *user)
 }
 
 /* The owner reports the error if it gets as far as this address. */
-static void on_down(struct evb_link *link, int error, const char *why, void *user)
+static void on_down(struct evb_link *, int, const char *, void *user)
 {
     struct evb_race *race = user;
-    (void)link;
-    (void)error;
-    (void)why;
     evb_timer_set(&race->timer, 0);
 }
 

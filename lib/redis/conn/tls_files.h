@@ -6,7 +6,6 @@
 #ifndef EVB_REDIS_TLS_FILES_H
 #define EVB_REDIS_TLS_FILES_H
 #include "base/log.h"
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/stat.h>
 

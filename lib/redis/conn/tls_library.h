@@ -2,7 +2,6 @@
  * Any thread. */
 #ifndef EVB_REDIS_TLS_LIBRARY_H
 #define EVB_REDIS_TLS_LIBRARY_H
-#include <stdbool.h>
 
 #define EVB_TLS_GONE                                                                               \
     "the program has already cleaned up OpenSSL: close the bus earlier, or register its exit "     \

@@ -173,9 +173,8 @@ static int fail_in_openssl(const struct evb_pem *pem)
 }
 
 /* A key with a passphrase must not make the library ask the terminal for it. */
-static int no_passphrase(char *out, int room, int writing, void *user)
+static int no_passphrase(char *, int, int, void *)
 {
-    (void)out, (void)room, (void)writing, (void)user;
     return -1;
 }
 
@@ -263,9 +262,8 @@ int evb_pem_use_trust(const struct evb_pem *pem, SSL_CTX *context)
 }
 
 /* Chooses among CAs of one name. OpenSSL would take the first, if `cert` has no key identifier. */
-static int is_signed_by(X509_STORE_CTX *check, X509 *cert, X509 *issuer)
+static int is_signed_by(X509_STORE_CTX *, X509 *cert, X509 *issuer)
 {
-    (void)check;
     if (X509_NAME_cmp(X509_get_issuer_name(cert), X509_get_subject_name(issuer)) != 0)
         return 0;
 

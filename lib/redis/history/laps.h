@@ -6,7 +6,6 @@
  */
 #ifndef EVB_REDIS_LAPS_H
 #define EVB_REDIS_LAPS_H
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { EVB_LAP_MS = 15000 }; /* outlasts a brief burst */

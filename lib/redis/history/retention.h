@@ -5,7 +5,6 @@
 #ifndef EVB_REDIS_RETENTION_H
 #define EVB_REDIS_RETENTION_H
 #include "base/log.h"
-#include <stdbool.h>
 #include <stdint.h>
 
 /* In the order in which scripts take them. The age is in milliseconds. */

@@ -8,7 +8,6 @@
 #include "event/position.h"
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { EVB_CLOCK_SAMPLES = 32 };

@@ -6,7 +6,6 @@
 #define EVB_REDIS_ACCOUNT_H
 #include "base/list.h"
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
  */
 #ifndef EVB_REDIS_RING_FILE_H
 #define EVB_REDIS_RING_FILE_H
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

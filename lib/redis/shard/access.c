@@ -13,9 +13,8 @@ bool evb_redis_run(struct evb_redis *redis, enum evb_script script, struct evb_a
     return evb_asks_run(&redis->asks, script, args, fn, user);
 }
 
-void evb_redis_ignore(const struct evb_reply *reply, void *user)
+void evb_redis_ignore(const struct evb_reply *, void *)
 {
-    (void)reply, (void)user;
 }
 
 void evb_redis_forget(struct evb_redis *redis, const void *user)

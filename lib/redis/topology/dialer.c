@@ -38,10 +38,9 @@ static void report(struct evb_dialer *dialer, const struct evb_address *address)
 }
 
 /* The overtaken address may be only slow, and the one server that knows the master. */
-static void on_overtaken(int index, const struct evb_address *winner, void *user)
+static void on_overtaken(int, const struct evb_address *winner, void *user)
 {
     struct evb_dialer *dialer = user;
-    (void)index;
     report(dialer, &dialer->conn.link.address);
     int rc = dial(dialer, *winner);
     if (rc != 0)

@@ -19,11 +19,10 @@ static const struct cli_flag flags[] = {
     {0, NULL, NULL, NULL, NULL},
 };
 
-static int take(void *state, int letter, char *value)
+static int take(void *state, int, char *value)
 {
     struct doctor *doctor = state;
     int64_t wait_ms;
-    (void)letter;
     if (cli_duration(value, 1, 3600000, &wait_ms) != 0)
         return -1;
     doctor->wait_ms = (int)wait_ms;

@@ -70,10 +70,8 @@ static int on_verdict(int fine, X509_STORE_CTX *store)
  * evbus_open() loads: OpenSSL reports each new one to this callback, on the creating thread. */
 static _Thread_local struct doctor *opening;
 
-static void on_new_context(void *context, void *item, CRYPTO_EX_DATA *data, int index, long number,
-                           void *pointer)
+static void on_new_context(void *context, void *, CRYPTO_EX_DATA *, int, long, void *)
 {
-    (void)item, (void)data, (void)index, (void)number, (void)pointer;
     if (opening && !opening->tls && SSL_CTX_up_ref(context) == 1)
         opening->tls = context;
 }

@@ -219,10 +219,9 @@ static void explain(struct wire *wire, ssize_t done)
 }
 
 /* OpenSSL 4 reads nothing after a failed write, unless that can be retried. */
-static long allow_retry(BIO *bio, int operation, const char *bytes, size_t length, int argi,
-                        long argl, int result, size_t *done)
+static long allow_retry(BIO *bio, int operation, const char *, size_t, int, long, int result,
+                        size_t *)
 {
-    (void)bytes, (void)length, (void)argi, (void)argl, (void)done;
     if (operation == (BIO_CB_WRITE | BIO_CB_RETURN) && result <= 0)
         BIO_set_retry_write(bio);
     return result;

@@ -6,7 +6,6 @@
 #define DOCTOR_WIRE_H
 #include <hiredis/hiredis.h>
 #include <netdb.h>
-#include <stdbool.h>
 #include <sys/socket.h>
 
 struct wire {

@@ -4,7 +4,6 @@
  */
 #ifndef GATEWAY_MEMBER_H
 #define GATEWAY_MEMBER_H
-#include <stdbool.h>
 
 struct member {
     const char *name, *value; /* borrowed; strings include their quotes */

@@ -5,7 +5,6 @@
 #define GATEWAY_MESSAGE_H
 #include <evbus.h>
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 struct message {

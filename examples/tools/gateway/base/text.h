@@ -1,7 +1,6 @@
 /* text.h - a string that grows. All zeros is an empty one. */
 #ifndef GATEWAY_TEXT_H
 #define GATEWAY_TEXT_H
-#include <stdbool.h>
 #include <stddef.h>
 
 struct text {

@@ -1,7 +1,6 @@
 /* access.h - what the holder of a token may do. Loop only. */
 #ifndef GATEWAY_ACCESS_H
 #define GATEWAY_ACCESS_H
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

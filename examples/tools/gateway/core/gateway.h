@@ -11,7 +11,6 @@
 #include <evbus.h>
 #include <jansson.h>
 #include <pthread.h>
-#include <stdbool.h>
 
 /* The gateway's own figures, as /stats has them. */
 #define FIGURES(X)                                                                                 \

@@ -2,7 +2,6 @@
 #ifndef GATEWAY_SETTINGS_H
 #define GATEWAY_SETTINGS_H
 #include <evbus.h>
-#include <stdbool.h>
 
 enum { ORIGINS_MAX = 32 };
 

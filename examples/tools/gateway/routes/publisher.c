@@ -56,10 +56,9 @@ static struct {
 /* ---- one event ---- */
 
 /* On the bus's loop. */
-static void on_report(evbus_event *event, int outcome, int error, int64_t receivers, void *user)
+static void on_report(evbus_event *, int outcome, int error, int64_t, void *user)
 {
     struct job *job = user;
-    (void)event, (void)receivers;
     job->result = outcome;
     job->error = error;
     snprintf(job->reason, sizeof job->reason, "%s",
@@ -232,9 +231,8 @@ static void schedule(void)
     timer_set(publisher.timer, publisher.retry_ms);
 }
 
-static void on_timer(void *unused)
+static void on_timer(void *)
 {
-    (void)unused;
     publisher.retry_ms += publisher.retry_ms < RETRY_MAX_MS;
     for (struct queue *queue = publisher.queues; queue < publisher.queues + QUEUES; queue++)
         for (int i = 0; i < EVENTS_PER_TURN && queue->first; i++)
@@ -323,10 +321,9 @@ static void on_reported(struct job *job)
     waiter_free(waiter);
 }
 
-static void expire_unconfirmed(void *unused)
+static void expire_unconfirmed(void *)
 {
     bool is_stopping = must_stop(publisher.gateway);
-    (void)unused;
     if (is_stopping)
         on_timer(NULL); /* refuses the queued ones, whose outcome is known */
     while (publisher.unconfirmed.first) {

@@ -13,7 +13,7 @@
 enum { RETRY_MIN_MS = 1000, RETRY_SPREAD_MS = 2000 };
 
 /* By the standard, a client keeps an id without an event for its next connection. */
-static struct message *event_message(const struct gateway *gateway, const struct topic *topic,
+static struct message *event_message(const struct gateway *, const struct topic *,
                                      const evbus_event *event, const char *id)
 {
     char *line = event ? event_line(event) : NULL;
@@ -24,7 +24,6 @@ static struct message *event_message(const struct gateway *gateway, const struct
         message = message_print("id: %s\ndata: %s\n\n", id, line);
     else if (line)
         message = message_print("data: %s\n\n", line);
-    (void)gateway, (void)topic;
     if (message)
         message->has_id = id != NULL;
     evbus_string_free(line);

@@ -262,10 +262,9 @@ static void on_token(struct client *client, const json_t *message)
                                          (json_int_t)(client->access.expires_ms / 1000)));
 }
 
-static void on_ping(struct client *client, const json_t *message)
+static void on_ping(struct client *client, const json_t *)
 {
     char now[40];
-    (void)message;
     time_text(now, sizeof now);
     send_json_take(client, json_pack("{s:s, s:s}", "type", "pong", "timestamp", now));
 }

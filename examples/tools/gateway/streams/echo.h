@@ -8,7 +8,6 @@
 #include "../base/list.h"
 #include "../base/map.h"
 #include <evbus.h>
-#include <stdbool.h>
 
 struct echoes {
     struct map by_key;
