@@ -65,7 +65,7 @@ struct evb_op { /* the first member of each operation */
 };
 
 /* A zeroed operation of `size` bytes. NULL: no memory. */
-void *evb_op_new(struct evbus *bus, const struct evb_op_type *type, size_t size);
+[[nodiscard]] void *evb_op_new(struct evbus *bus, const struct evb_op_type *type, size_t size);
 void evb_op_free(struct evb_op *op); /* for an unposted or finished operation */
 /* 0: the result follows. Or the error of a bus that refuses calls, and the operation is freed. */
 int evb_op_post(struct evb_op *op);

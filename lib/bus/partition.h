@@ -65,7 +65,8 @@ struct evb_partition_settings {
 };
 
 /* Creates the array of partitions, without connections. NULL: no memory. */
-struct evb_partition *evb_partitions_new(const struct evb_partition_settings *settings);
+[[nodiscard]] struct evb_partition *
+evb_partitions_new(const struct evb_partition_settings *settings);
 /* The connections must be closed. Accepts NULL. */
 void evb_partitions_free(struct evb_partition *all);
 /* The partition of a type; `all` is the array. Any thread, as are the following functions. */

@@ -6,22 +6,22 @@
 
 #define EVB_SEQ_WIDTH 16 /* digits, padded with spaces: JSON forbids leading zeros */
 
-enum evb_form_time {
+enum evb_form_time : unsigned char {
     EVB_TIME_TEXT_FORM, /* "2026-01-02T03:04:05.678Z" */
     EVB_TIME_UNIX,      /* 1767323045 */
     EVB_TIME_UNIX_MS,   /* 1767323045678 */
     EVB_TIME_UNIX_FLOAT /* 1767323045.678 */
 };
 
-enum evb_form_data { EVB_DATA_DATA, EVB_DATA_PAYLOAD, EVB_DATA_METADATA };
+enum evb_form_data : unsigned char { EVB_DATA_DATA, EVB_DATA_PAYLOAD, EVB_DATA_METADATA };
 
 /* The format of an envelope; zeroed: the library's default. Readers accept all formats. */
 struct evb_form {
-    unsigned char time; /* enum evb_form_time */
-    unsigned char data; /* enum evb_form_data: the key of the data */
-    bool beside;        /* attributes are top-level members, not in attrs */
-    bool cloud;         /* a CloudEvent, unless it is a request; overrides the other fields */
-    bool plain_batch;   /* the members of a batch are their data, not envelopes */
+    enum evb_form_time time;
+    enum evb_form_data data; /* the key of the data */
+    bool beside;             /* attributes are top-level members, not in attrs */
+    bool cloud;              /* a CloudEvent, unless it is a request; overrides the other fields */
+    bool plain_batch;        /* the members of a batch are their data, not envelopes */
 };
 
 /* The offsets of the parts of a written envelope, from its first brace. */

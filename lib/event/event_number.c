@@ -6,6 +6,7 @@
 #include "event/event.h"
 #include <errno.h>
 #include <math.h>
+#include <stdckdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -96,7 +97,7 @@ int evbus_event_field_int(const evbus_event *event, const char *path, int64_t *v
                         "evbus_event_field_double()");
     bool overflows = errno == ERANGE;
     for (; !overflows && whole != 0 && number.exponent > 0; number.exponent--)
-        overflows = __builtin_mul_overflow(whole, 10, &whole);
+        overflows = ckd_mul(&whole, whole, 10);
     if (overflows)
         return evb_fail(EVBUS_ETOOBIG, "the field %.200s does not fit 64 bits", path);
     *value = whole;

@@ -23,7 +23,8 @@ struct evb_said {
     bool stored;     /* an event was stored or published */
 };
 
-struct evb_store *evb_store_new(const struct evb_store_hooks *hooks); /* NULL: no memory */
+[[nodiscard]] struct evb_store *
+evb_store_new(const struct evb_store_hooks *hooks); /* NULL: no memory */
 void evb_store_free(struct evb_store *store);
 /* Runs one command. False: no memory. */
 bool evb_store_ask(struct evb_store *store, unsigned client, const char *const *words,

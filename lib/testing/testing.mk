@@ -1,7 +1,7 @@
 # The in-process Redis: the module that libevbus.so loads for memory://, libevbus-test.a (evbus_test(3)), and an example
 # test. They are built only if Lua 5.1 is installed; its pkg-config name differs between distributions.
 AID_SRC := $(addprefix lib/testing/, lua_stdio.c store.c server.c advance.c named.c inside.c)
-AID_OBJ := $(AID_SRC:%.c=$(B)/%.o) $(B)/gen/store_lua.o $(B)/lib/testing/sha1.o
+AID_OBJ := $(AID_SRC:%.c=$(B)/%.o) $(B)/lib/testing/sha1.o
 AID_PROGRAMS := reminders test_reminders
 find_lua = $(shell for name in lua5.1 lua-5.1 lua51 luajit; do ! $(PKG_CONFIG) --exists $$name 2>/dev/null || { echo $$name; break; }; done)
 LUA = $(eval LUA := $(find_lua))$(LUA)
@@ -48,14 +48,6 @@ install: $(wildcard $(B)/$(MODULE) $(B)/libevbus-test.a)
 $(B)/libevbus-test.a: $(filter-out %/lua_stdio.o,$(AID_OBJ))
 	@rm -f $@
 	$(call say,AR)$(AR) rcs $@ $^
-
-$(B)/gen/store_lua.c: $(wildcard lib/testing/*.lua) lib/testing/testing.mk
-	@mkdir -p $(@D)
-	$(call say,GEN)for name in store streams list; do printf 'extern const char evb_%s_lua[];\nconst char evb_%s_lua[] =\n' $$name $$name; \
-	sed 's/[\\"]/\\&/g; s/.*/"&\\n"/; $$s/$$/;/' lib/testing/$$name.lua; done >$@
-
-$(B)/gen/store_lua.o: $(B)/gen/store_lua.c $(LIB_SETTINGS)
-	$(call say,CC,$<)$(CC) $(LIB_CFLAGS) -MMD -MP -c $< -o $@
 
 $(B)/reminders: $(addprefix $(B)/examples/testing/, main.o reminders.o) $(B)/libevbus.a
 	$(call say,LD)$(CC) $(CFLAGS) $(PROGRAM_LINK) $(LDFLAGS) -o $@ $^ $(PKG_LIBS) $(LDLIBS) -pthread

@@ -38,8 +38,9 @@ struct evb_admin_scan {  /* a bus's last background scan for durables and leader
 struct evb_admin_scan *evb_admin_scan_of(const struct evb_admin *call);
 
 /* Allocates a zeroed call of `size` bytes. Returns NULL and sets the last error on failure. */
-void *evb_admin_new(struct evbus *bus, size_t size, bool (*ask)(struct evb_admin *call),
-                    void (*take)(struct evb_admin *call, const struct evb_reply *reply));
+[[nodiscard]] void *
+evb_admin_new(struct evbus *bus, size_t size, bool (*ask)(struct evb_admin *call),
+              void (*take)(struct evb_admin *call, const struct evb_reply *reply));
 void *evb_admin_reject(struct evb_admin *call); /* frees a call that was not posted; returns NULL */
 /* The next four implement the public function `name`. If `call` is NULL because creating it
  * failed, they return that error. 0: `fn` is called later. After an error the call is freed. */

@@ -4,6 +4,6 @@
 #include "features/admin/admin.h"
 
 /* The call behind evbus_cancel(), not yet posted. NULL: an error. */
-struct evb_admin *evb_cancel_new(struct evbus *bus, const char *type, const char *id);
+[[nodiscard]] struct evb_admin *evb_cancel_new(struct evbus *bus, const char *type, const char *id);
 
 #endif

@@ -6,7 +6,7 @@
 /* A call that finds the letter with this id, and then acts as evbus_dead_retry() or
  * evbus_dead_drop(). `type` is that of the event that failed. The call is not yet posted. NULL: an
  * error. */
-struct evb_admin *evb_dead_settle_new(struct evbus *bus, const char *type, const char *id,
-                                      bool retries);
+[[nodiscard]] struct evb_admin *evb_dead_settle_new(struct evbus *bus, const char *type,
+                                                    const char *id, bool retries);
 
 #endif

@@ -8,7 +8,7 @@
 
 /* `key`: the key= option (lanes.h); NULL: no order. Returns NULL and sets the last error on
  * failure. Any thread. */
-struct evb_feed *evb_feed_new(struct evb_group *group, const char *key);
+[[nodiscard]] struct evb_feed *evb_feed_new(struct evb_group *group, const char *key);
 void evb_feed_free(struct evb_feed *feed); /* NULL is fine */
 /* Writes the hash that represents the event's ordering key in Redis; "": it has no key. */
 void evb_feed_key(const struct evb_feed *feed, const evbus_event *event, char out[EVB_FEED_KEY]);

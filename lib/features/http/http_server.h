@@ -23,8 +23,8 @@ typedef struct evb_http_answer (*evb_http_fn)(const char *path, void *user);
 
 /* Serves the listening socket `fd`, which stays the caller's and must outlive the server. NULL: no
  * memory. */
-struct evb_http_server *evb_http_server_new(struct evb_loop *loop, struct evb_log *log, int fd,
-                                            evb_http_fn fn, void *user);
+[[nodiscard]] struct evb_http_server *
+evb_http_server_new(struct evb_loop *loop, struct evb_log *log, int fd, evb_http_fn fn, void *user);
 /* Closes the server's connections. Accepts NULL. */
 void evb_http_server_free(struct evb_http_server *server);
 

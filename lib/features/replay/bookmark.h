@@ -14,8 +14,8 @@ struct evb_bookmark;
 /* Parses the option `from` (NULL: now) into `count` moments. If the number of positions differs
  * from `count`, all partitions start at the time of the oldest position, and a gap is reported.
  * Release the result with evb_free(). NULL: the error is set. */
-struct evb_bookmark *evb_bookmark_new(evbus_sub *sub, int count, const char *from,
-                                      struct evb_moment *moments);
+[[nodiscard]] struct evb_bookmark *evb_bookmark_new(evbus_sub *sub, int count, const char *from,
+                                                    struct evb_moment *moments);
 /* All events of this partition up to `at` are in the queue, or covered by a gap. */
 void evb_bookmark_move(struct evb_bookmark *bookmark, int index, struct evb_position at);
 struct evb_position evb_bookmark_at(const struct evb_bookmark *bookmark, int index);

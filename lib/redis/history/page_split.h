@@ -20,7 +20,7 @@ size_t evb_page_literal_length(const struct evb_page_request *request);
 struct evb_page_split;
 
 /* Borrows `page`, which must satisfy evb_stream_is_page(). NULL: no memory. */
-struct evb_page_split *evb_page_split_new(const struct evb_reply *page);
+[[nodiscard]] struct evb_page_split *evb_page_split_new(const struct evb_reply *page);
 void evb_page_split_free(struct evb_page_split *split);
 /* `is_first`: the page was requested from this very start; otherwise from an earlier one. The
  * result is valid until the next call. NULL: the page does not cover the start. */

@@ -16,7 +16,7 @@ struct evb_range {
 struct evb_ranges; /* those ahead of one reader */
 
 /* Borrows both. NULL: out of memory. */
-struct evb_ranges *evb_ranges_new(struct evb_stream *stream, struct evb_asks *asks);
+[[nodiscard]] struct evb_ranges *evb_ranges_new(struct evb_stream *stream, struct evb_asks *asks);
 void evb_ranges_free(struct evb_ranges *ranges); /* may be NULL */
 /* The reader has taken the entries up to `number`. Requests more ranges when few are left. */
 void evb_ranges_advance(struct evb_ranges *ranges, const char *epoch, uint64_t number);

@@ -45,7 +45,8 @@ struct evb_directory {
 /* Whether `path` is a directory, or ends with a slash. */
 bool evb_path_is_directory(const char *path);
 /* Lists the directory. Release the result with evb_free(). NULL: see evbus_last_error(). */
-struct evb_directory *evb_directory_new(const char *path, uint64_t room, struct evb_log *log);
+[[nodiscard]] struct evb_directory *evb_directory_new(const char *path, uint64_t room,
+                                                      struct evb_log *log);
 /* Updates `count`. 0, or EVBUS_ESYS. */
 int evb_directory_list(struct evb_directory *directory);
 /* Writes the path of a file to `out`, and returns that. */

@@ -30,7 +30,8 @@ struct evb_key_route {             /* one command, from its first attempt until 
     bool in_flight; /* an answer will follow */
 };
 
-struct evb_key_router *evb_key_router_new(struct evb_redis *redis); /* NULL: no memory */
+[[nodiscard]] struct evb_key_router *
+evb_key_router_new(struct evb_redis *redis); /* NULL: no memory */
 /* Commands that are under way get no answer. Not from within a hook or a reply; NULL is fine. */
 void evb_key_router_free(struct evb_key_router *router);
 /* Queues the command; a hook is called later, never from within this call. A route that is sent

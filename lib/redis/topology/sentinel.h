@@ -67,10 +67,11 @@ struct evb_sentinel {
 };
 
 /* NULL, with an error message: no memory, an invalid host or an invalid TLS file. Any thread. */
-struct evb_sentinel *evb_sentinel_new(const struct evb_sentinel_settings *settings,
-                                      struct evb_loop *loop, struct evb_log *log,
-                                      struct evb_metrics *metrics,
-                                      const struct evb_sentinel_hooks *hooks, void *user);
+[[nodiscard]] struct evb_sentinel *evb_sentinel_new(const struct evb_sentinel_settings *settings,
+                                                    struct evb_loop *loop, struct evb_log *log,
+                                                    struct evb_metrics *metrics,
+                                                    const struct evb_sentinel_hooks *hooks,
+                                                    void *user);
 void evb_sentinel_free(struct evb_sentinel *sentinel); /* NULL is fine */
 /* 1: `master` is valid; 0: found() follows, never from within this call. */
 int evb_sentinel_find(struct evb_sentinel *sentinel);
