@@ -69,7 +69,9 @@ static void expect_state(int state)
                      state == EVB_STREAM_ON || state == EVB_STREAM_ASKED);
 }
 
-#define GOOD "i1;s5.6;s1000-7;s990-3;i5;i1001;i2;s980-2"
+#define FACTS   "i1;s5.6;s1000-7;s990-3;i5;i1001;i2;s980-2"
+#define NO_NEWS ";i0;s;i0;i0;i0;i0;i0"
+#define GOOD    FACTS NO_NEWS
 
 START_TEST(states)
 {
@@ -122,7 +124,8 @@ START_TEST(facts)
     ck_assert_uint_eq(stream.facts.begun, 2);
     ck_assert_uint_eq(stream.facts.gone.ms, 980);
     ck_assert_uint_eq(stream.facts.gone.n, 2);
-    ck_assert_int_eq(evb_stream_fenced(&stream, array_of("i0;s5.6;s0-0;s;i-1;i1001;i0;s0-0")), 0);
+    ck_assert_int_eq(
+        evb_stream_fenced(&stream, array_of("i0;s5.6;s0-0;s;i-1;i1001;i0;s0-0" NO_NEWS)), 0);
     ck_assert(evb_position_is_none(stream.facts.first) && evb_position_is_none(stream.facts.last));
     ck_assert_int_eq(stream.facts.length, -1);
     end();
@@ -142,25 +145,25 @@ static const struct {
     {"NOREPLICAS x", NULL, EVBUS_EAWAY, EVB_STREAM_ASKED},
     {"NOPERM x", NULL, EVBUS_ENOTSUP, EVB_STREAM_LACKING},
     {"ERR unknown command 'EVAL'", NULL, EVBUS_ENOTSUP, EVB_STREAM_LACKING},
-    {NULL, "sNOPERM channel;s5.6;s1-7;s1-3;i5;i1;i2;s1-2", 0, EVB_STREAM_ON},
+    {NULL, "sNOPERM channel;s5.6;s1-7;s1-3;i5;i1;i2;s1-2" NO_NEWS, 0, EVB_STREAM_ON},
     {NULL, "", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2;s1-2;i3", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;i5;s1-7;s1-3;i5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;n;s1-3;i5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1-7;a;i5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1-7;s1-3;s5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1-7;s1-3;i5;s1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;n;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s;s1-3;i5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1;s1-3;i5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1-7;sx;i5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s012345678901234567890123456789012345678901234567;s1-7;s1-3;i5;i1;i2;s1-2",
+    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2;s1-2;i3" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;i5;s1-7;s1-3;i5;i1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;n;s1-3;i5;i1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s1-7;a;i5;i1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s1-7;s1-3;s5;i1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s1-7;s1-3;i5;s1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;n;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s;s1-3;i5;i1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s1;s1-3;i5;i1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s1-7;sx;i5;i1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s012345678901234567890123456789012345678901234567;s1-7;s1-3;i5;i1;i2;s1-2" NO_NEWS,
      EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2;i3", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2;s", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "n;s5.6;s1-7;s1-3;i5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
-    {NULL, "a;s5.6;s1-7;s1-3;i5;i1;i2;s1-2", EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2;i3" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "i1;s5.6;s1-7;s1-3;i5;i1;i2;s" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "n;s5.6;s1-7;s1-3;i5;i1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
+    {NULL, "a;s5.6;s1-7;s1-3;i5;i1;i2;s1-2" NO_NEWS, EVBUS_EPARSE, EVB_STREAM_ASKED},
 };
 
 static void expect_retention(const char *expected)
@@ -178,7 +181,7 @@ START_TEST(adopted_sizes_apply_unless_redis_is_full)
     static const char yielded[] = "$8\r\n86400000\r\n$4\r\n5000\r\n$5\r\n70000\r\n";
     static const char adopted[] = "$8\r\n86400000\r\n$4\r\n6000\r\n$5\r\n90000\r\n";
     begin(true);
-    ck_assert_int_eq(evb_stream_fenced(&stream, array_of(GOOD ";i0;s;i0;i1;i6000;i90000")), 0);
+    ck_assert_int_eq(evb_stream_fenced(&stream, array_of(FACTS ";i0;s;i0;i1;i6000;i90000;i0")), 0);
     expect_retention(adopted);
     evb_stream_set_full(&stream, true);
     expect_retention(yielded);
