@@ -30,11 +30,12 @@ const SMALL = 1024;
  * Makes `data` the value of the JSON. If that is invalid, reading `data` throws.
  * @param {{ data: unknown }} event
  * @param {Buffer} json
+ * @param {boolean} isDelivered others are often published again, which is cheaper while their data is unread
  * @returns {(() => boolean) | undefined} if decoding is put off: whether `data` is still unused
  */
-function decode(event, json) {
+function decode(event, json, isDelivered) {
   try {
-    if (json.length <= SMALL) return void (event.data = fromJson(json.toString()));
+    if (isDelivered && json.length <= SMALL) return void (event.data = fromJson(json.toString()));
   } catch {
     // The getter reports it.
   }
@@ -129,7 +130,7 @@ class Event {
     this.#delivery = delivery;
     /** An own property, because structuredClone() skips those of the prototype. @type {any} */
     this.data = bytes;
-    if (bytes && isJson) this.#isDataUnused = decode(this, bytes);
+    if (bytes && isJson) this.#isDataUnused = decode(this, bytes, delivery !== undefined);
     this.#receivedBytes = bytes;
     this.#typedNames = fields.typed;
     if (fields.typed) this.#receivedAttributes = { ...this.attributes };
