@@ -6,7 +6,7 @@ import copy
 import struct
 import threading
 import weakref
-from ctypes import byref, c_char, c_void_p
+from ctypes import byref, c_char, c_size_t, c_void_p
 from datetime import date, datetime, timedelta, timezone
 from typing import Any, Callable, Dict, Generic, List, Mapping, Optional, Tuple, TypeVar, Union
 
@@ -42,7 +42,9 @@ def records(events: object, count: int) -> List[Record]:
     while size > room:
         room = size
         buffer = (c_char * room)()
-        size = api.evbus_events_pack(events, count, buffer, room)
+        size = api.evbus_events_pack(events, count, buffer, c_size_t(room))
+    if size < 0:
+        raise error(size)
     packed: bytes = buffer[:size]  # type: ignore[assignment]
     found, end, unpack = [], 0, HEADER.unpack_from
     for _ in range(count):

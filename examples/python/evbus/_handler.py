@@ -72,6 +72,7 @@ class Handler(Subscription):
         self.spec = spec
         self._bus = bus
         self._cancelled = False
+        self.whole_calls = 0  # of inputs, that have not completed their event before they returned
         self._connections = Connections(spec.pattern)
         self._in_group = "group" in spec.options
         self._identity: Options = {"handler": identity(spec.function)} if self._in_group else {}
@@ -138,6 +139,7 @@ class Handler(Subscription):
         enter_event(event, self._has_inputs, self._in_group)
         result = self._call_function(event)
         event._in_handler, event._has_returned = False, True
+        self.whole_calls += not event._completed
         if result != LATER:
             event._completed = True
         return result

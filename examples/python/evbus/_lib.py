@@ -241,7 +241,10 @@ RELEASE = {
     Text: "evbus_string_free",
 }
 
-UNCHECKED = ("evbus_last_code", "evbus_unsubscribe", "evbus_stat", "evbus_sub_stat", "evbus_events_finish")
+UNCHECKED = ("evbus_last_code", "evbus_unsubscribe", "evbus_stat", "evbus_sub_stat")
+# Every received event needs these, and converting arguments would double their cost. So the caller passes objects of
+# ctypes, or an int for a C int, and checks the result.
+DIRECT = ("evbus_queue_next_many", "evbus_events_pack", "evbus_events_finish")
 
 # What each function returns, and what it takes. A negative number or a NULL handle is raised as an error.
 FUNCTIONS: Dict[str, Tuple[Any, ...]] = {
@@ -392,8 +395,8 @@ def _declare(target: Any, library: ctypes.CDLL, functions: Dict[str, Tuple[Any, 
         except AttributeError as problem:
             raise ImportError(f"libevbus is too old for this package: {problem}. Upgrade the library.") from None
         function.restype = result
-        function.argtypes = arguments
-        if name not in UNCHECKED and result not in (None, c_char_p, c_void_p):
+        function.argtypes = None if name in DIRECT else arguments
+        if name not in UNCHECKED + DIRECT and result not in (None, c_char_p, c_void_p):
             function.errcheck = _no_failure
         setattr(target, name, function)
     return target

@@ -74,6 +74,24 @@ class Threads(WithRedis):
             bus.publish("b")
             self.assertTrue(second.wait(30))
 
+    def test_calls_after_an_early_acknowledgement_run_on_spare_threads(self) -> None:
+        last, overtaken = threading.Event(), []
+
+        def handle(event: evbus.Event) -> None:
+            if event.data == 500:
+                event.ack()
+                overtaken.append(last.wait(60))
+            if event.data == 999:
+                last.set()
+
+        with self.bus(workers=3) as bus:
+            for number in range(1000):
+                bus.publish("early", number)
+            bus.flush(60)
+            bus.subscribe("early", handle, durable="early", from_="all")
+            until(lambda: overtaken)
+        self.assertEqual(overtaken, [True])
+
     def test_the_setting_workers_limits_all_subscriptions(self) -> None:
         threads = []
         with evbus.Bus("", workers=1) as bus:
