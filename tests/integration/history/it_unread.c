@@ -373,6 +373,24 @@ START_TEST(leader_holds_another_partition_until_it_is_deleted)
 }
 END_TEST
 
+/* The keys of a history with the default age limit would live for over seven days. */
+START_TEST(hold_does_not_extend_an_adopted_age_limit)
+{
+    atomic_int handled = 0;
+    bus_end(SERVICE("history.ttl", "2h", NULL));
+    evbus *bus = SERVICE("redis.ping.interval", "1h", NULL);
+    must_subscribe(bus, "order", "durable=totals", handle_count, &handled);
+    bus_publish(bus, "order", "1");
+    expect_count(&handled, 1, SOON);
+    must_close(bus);
+
+    ck_assert_int_eq(server_command(server, "HEXISTS " STREAM_STATE " %s", "hold durable totals"),
+                     1);
+    long long left_ms = server_command(server, "PTTL " STREAM_STATE);
+    ck_assert_msg(left_ms > 0 && left_ms <= DAY_MS, "the state lives for %lld ms", left_ms);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("unread events");
@@ -392,5 +410,6 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, checkpoint_is_imported_before_its_lease_ends, 60);
     suite_add(suite, NULL, user_without_the_index_keeps_the_history, 60);
     suite_add(suite, NULL, all_checkpoints_of_a_large_index_are_imported, 60);
+    suite_add(suite, NULL, hold_does_not_extend_an_adopted_age_limit, 60);
     return suite_run(suite, argc, argv);
 }

@@ -1,6 +1,8 @@
 /* test_script_ranges.c - the ranges that append.lua records and list_ranges.lua lists; by a real
  * redis-server. */
+#include "base/alloc.h"
 #include "fixtures/script.h"
+#include "redis/history/ranges.h"
 
 enum { RANGE_BYTES = 256 << 10, EVENT_BYTES = 100000, BLOCK = 64 };
 
@@ -97,6 +99,27 @@ START_TEST(the_number_of_blocks_is_limited)
 }
 END_TEST
 
+#define TEXT(string)                                                                               \
+    (&(struct evb_reply){.kind = EVB_REPLY_STRING, .text = (string), .length = sizeof(string) - 1})
+#define ARRAY(length, ...)                                                                         \
+    (&(struct evb_reply){                                                                          \
+        .kind = EVB_REPLY_ARRAY, .count = (length), .item = (struct evb_reply *[]){__VA_ARGS__}})
+
+/* XRANGE does not report entries that were trimmed after their range was listed. */
+START_TEST(reply_that_skips_an_entry_is_no_page)
+{
+    struct evb_reply *fields = ARRAY(4, TEXT("c"), TEXT("a"), TEXT("e"), TEXT("{}"));
+    struct evb_reply *reply = ARRAY(1, ARRAY(2, TEXT("1000-7"), fields));
+    struct evb_ranges *ranges = evb_ranges_new(NULL, NULL);
+    struct evb_reply *page = evb_ranges_page(ranges, reply, 6);
+    ck_assert_ptr_nonnull(page);
+    evb_free(page);
+    ck_assert_ptr_null(evb_ranges_page(ranges, reply, 5));
+    ck_assert_ptr_null(evb_ranges_page(ranges, reply, 7));
+    evb_ranges_free(ranges);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("redis script ranges");
@@ -109,5 +132,6 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, an_older_publisher_hides_no_bytes, 0, 2);
     tcase_add_test(tests, uncounted_entries_have_no_size);
     tcase_add_test(tests, the_number_of_blocks_is_limited);
+    tcase_add_test(tests, reply_that_skips_an_entry_is_no_page);
     return suite_run(suite, argc, argv);
 }
