@@ -9,10 +9,10 @@ import json
 import re
 import time
 from collections import Counter, defaultdict
-from copy import deepcopy
 from dataclasses import dataclass, field
 from datetime import datetime
 from fnmatch import fnmatchcase
+from functools import cache, cached_property
 from math import inf
 from pathlib import Path
 from typing import Any
@@ -32,6 +32,8 @@ NAME_WARNING = r"(\S+): durable: the name is in use by \S+, whose lease lasts an
 ABSENCE_WARNING = "it reads only the history until it has caught up"
 CONNECTED_NOTICE = " -> hybrid ("
 LOSS_WARNING = "Redis has lost up to|Redis has no record of this bus"
+
+is_match = cache(fnmatchcase)
 
 
 class Journal:
@@ -161,7 +163,7 @@ class Subscription:
     returns: list[tuple[str, float]] = field(default_factory=list)  # events that it returned without a call, and when
     calls: list[Call] = field(default_factory=list)
 
-    @property
+    @cached_property
     def kind(self) -> str:
         return next((kind for kind in (*SHARED_KINDS, "from") if kind in self.options), "plain")
 
@@ -172,7 +174,7 @@ class Subscription:
         return float(self.options.get("retries", "inf").replace("forever", "inf"))
 
     def matches(self, event: Event) -> bool:
-        return fnmatchcase(event.type, self.pattern)
+        return is_match(event.type, self.pattern)
 
     def __str__(self) -> str:
         return f"{self.process.name}/{self.name}"
@@ -419,7 +421,8 @@ class JournalReader(Reader):
         self.run.trims[partition].append((self.at, parse_position(oldest) or (0, 0)))
 
     def on_snapshot(self) -> None:
-        self.run.snapshot, self.run.stored, self.run.letters = self.at, deepcopy(self.run.archive), {}
+        self.run.snapshot, self.run.letters = self.at, {}
+        self.run.stored = {name: list(positions) for name, positions in self.run.archive.items()}
 
     def on_archive(self) -> None:
         """Events that the history drops from now on are still owed. Dead letters must stay in Redis."""

@@ -3,6 +3,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from functools import lru_cache
 from math import inf
 
 from facts import (CLOCK_TOLERANCE, WINDOW_MARGIN, Finding, calls_of, covers, has_file, has_history, is_local,
@@ -26,7 +27,7 @@ def is_ordered(call: Call) -> bool:
     return call.event.kind == "event" or is_local(call.sub, call.event)
 
 
-def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
+def find_missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
     """A subscription that ended early missed only the events that it skipped."""
     received = {call.event for call in sub.calls if call.begin < run.settled}
     newest = {stream_of(sub, call.event): call.event.at for call in sub.calls if is_ordered(call)}
@@ -43,6 +44,15 @@ def missed_events(run: Run, sub: Subscription) -> Iterator[Event]:
             owed = is_owed(run, event) and (event.at > sub.confirmed or replayed) and not refused
         if owed and (complete or event.at < newest.get(stream_of(sub, event), 0)):
             yield event
+
+
+@lru_cache(maxsize=1)
+def missed_by_subscription(run: Run) -> dict[Subscription, list[Event]]:
+    return {sub: list(find_missed_events(run, sub)) for sub in unshared(run)}
+
+
+def missed_events(run: Run, sub: Subscription) -> list[Event]:
+    return missed_by_subscription(run)[sub]
 
 
 def local_delivery(run: Run) -> Iterator[Finding]:

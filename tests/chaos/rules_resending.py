@@ -85,15 +85,20 @@ def is_listed(run: Run, finished: Call, member: Process, failover: Failover) -> 
 
 
 def is_overtaken(run: Run, team: list[Subscription], call: Call, failover: Failover) -> bool:
-    """In an ordered group, once a job has run after the rollback, the later ones of its key must follow it."""
+    """In an ordered group, once a job has run after the rollback, the later ones of its key must follow it.
+
+    Redis keeps that record for five minutes, so a job that was waiting at an earlier fault has the same effect.
+    """
     event, keys = call.event, {sub.options.get("key", "type" if "*" in sub.pattern else "none") for sub in team}
     # A job that Redis has never acknowledged has no time, so any other may be older.
     is_dated = any(at < failover.end for at, _ in event.reports)
     stored = run.time_of(min(event.positions)) + CLOCK_TOLERANCE if is_dated else inf
     back = {sub: reconnected(sub.process, failover) for sub in team}
+    earlier = [span for span in run.outages if span[1] < failover.cut]
     return keys != {"none"} and any(
         other.event is not event and other.event.at < stored and (keys != {"attr:k"} or other.event.key == event.key)
-        for sub in team for other in sub.calls if back[sub] < other.end and other.begin < call.begin)
+        for sub in team for other in sub.calls if other.begin < call.begin and (
+            back[sub] < other.end or any(other.event.at < last and first < other.begin for first, last in earlier)))
 
 
 def must_skip(run: Run, team: list[Subscription], finished: Call, call: Call) -> bool:

@@ -19,7 +19,7 @@ TOPOLOGY_CLASSES = {"single": Topology, "sentinel": Sentinel, "cluster": Cluster
 # The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group's feeder.
 PATIENCE_SECONDS = 20
 DEFAULT_TAKEOVER_SECONDS = 90
-DRAIN_SECONDS = 300  # On a slow link, a group that is ordered by type finishes only ten events a second.
+DRAIN_SECONDS = 900  # An ordered group waits for the default retry delay after each of a thousand failures.
 ACTIVITY = (b" end ", b" report ", b" offered ")
 
 
@@ -34,16 +34,19 @@ def drain(fleet: Fleet, history: History, patience: float) -> bool:
     because a new request would time out behind them.
     """
     deadline, activity, quiet_rounds, pause = time.monotonic() + DRAIN_SECONDS, (0, -1), 0, 0.25
+    early_look = 0.0  # Retry delays are short silences too, and judging a long run takes many seconds.
     while quiet_rounds * pause < patience and time.monotonic() < deadline:
         time.sleep(pause)
         logs = [fleet.log(role) for role in fleet.children]
         requests = history.queued_requests()
         before, activity = activity, (requests, sum(log.count(word) for log in logs for word in ACTIVITY))
         quiet_rounds = quiet_rounds + 1 if activity == before else 0
-        if not requests and (quiet_rounds in (1, 4) or quiet_rounds % 8 == 7):
+        began = time.monotonic()
+        if not requests and (quiet_rounds in (1, 4) and began > early_look or quiet_rounds % 8 == 7):
             history.record_all()
             if is_drained(read_run(history.journal.folder)):
                 return True
+            early_look = began + 5 * (time.monotonic() - began)
     history.record_all()
     return is_drained(read_run(history.journal.folder))
 

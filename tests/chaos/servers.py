@@ -127,7 +127,9 @@ class Server:
         self.child.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
+        """A server that was suspended in a script replies BUSY until that has ended."""
         self.child.send_signal(signal.SIGCONT)
+        require(f"the server in {self.folder}", lambda: self.call("PING"))
         self.responsive = True
 
     def disconnect_clients(self) -> None:
