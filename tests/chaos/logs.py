@@ -53,6 +53,7 @@ class Gap:
     last: float
     cause: str
     pattern: str | None
+    seconds: float  # its length by the servers' clock, which includes their steps
 
 
 @dataclass(eq=False)
@@ -613,9 +614,10 @@ class ProcessReader(Reader):
         elif event_type == "evbus.refused":
             self.process.refusals.append(data["pattern"])
         else:
-            first, last = (self.run.first_shown(datetime.fromisoformat(data[key].replace("Z", "+00:00")).timestamp())
-                           for key in ("from", "to"))
-            self.process.gaps.append(Gap(self.at, first, last, data["cause"], data.get("pattern")))
+            since, until = (datetime.fromisoformat(data[key].replace("Z", "+00:00")).timestamp()
+                            for key in ("from", "to"))
+            first, last = self.run.first_shown(since), self.run.first_shown(until)
+            self.process.gaps.append(Gap(self.at, first, last, data["cause"], data.get("pattern"), until - since))
 
     def on_statistic(self, name: str, value: str) -> None:
         self.process.statistics[name] = int(value)

@@ -155,7 +155,7 @@ def is_reread(run: Run, team: list[Subscription], previous: Call, call: Call) ->
     gaps = call.process.gaps + [gap for process in members(team) if process is not previous.process
                                 for gap in process.gaps if gap.at < call.begin]
     return any(gap.cause == "rolled-back" and gap.pattern == call.sub.pattern
-               and gap.last - gap.first >= REREAD_SECONDS and previous.end < gap.at and gap.first < call.begin
+               and gap.seconds >= REREAD_SECONDS and previous.end < gap.at and gap.first < call.begin
                for gap in gaps)
 
 

@@ -34,7 +34,7 @@ def drain(fleet: Fleet, history: History, patience: float) -> bool:
     because a new request would time out behind them.
     """
     deadline, activity, quiet_rounds, pause = time.monotonic() + DRAIN_SECONDS, (0, -1), 0, 0.25
-    early_look = 0.0  # Retry delays are short silences too, and judging a long run takes many seconds.
+    next_look = 0.0  # Judging a long run takes many seconds, so that is done less often.
     while quiet_rounds * pause < patience and time.monotonic() < deadline:
         time.sleep(pause)
         logs = [fleet.log(role) for role in fleet.children]
@@ -42,11 +42,11 @@ def drain(fleet: Fleet, history: History, patience: float) -> bool:
         before, activity = activity, (requests, sum(log.count(word) for log in logs for word in ACTIVITY))
         quiet_rounds = quiet_rounds + 1 if activity == before else 0
         began = time.monotonic()
-        if not requests and (quiet_rounds in (1, 4) and began > early_look or quiet_rounds % 8 == 7):
+        if not requests and (quiet_rounds in (1, 4) or quiet_rounds % 8 == 7) and began > next_look:
             history.record_all()
             if is_drained(read_run(history.journal.folder)):
                 return True
-            early_look = began + 5 * (time.monotonic() - began)
+            next_look = began + 3 * (time.monotonic() - began)
     history.record_all()
     return is_drained(read_run(history.journal.folder))
 
