@@ -30,12 +30,11 @@ const SMALL = 1024;
  * Makes `data` the value of the JSON. If that is invalid, reading `data` throws.
  * @param {{ data: unknown }} event
  * @param {Buffer} json
- * @param {boolean} isDelivered others are often published again, which is cheaper while their data is unread
  * @returns {(() => boolean) | undefined} if decoding is put off: whether `data` is still unused
  */
-function decode(event, json, isDelivered) {
+function decode(event, json) {
   try {
-    if (isDelivered && json.length <= SMALL) return void (event.data = fromJson(json.toString()));
+    if (json.length <= SMALL) return void (event.data = fromJson(json.toString()));
   } catch {
     // The getter reports it.
   }
@@ -130,7 +129,7 @@ class Event {
     this.#delivery = delivery;
     /** An own property, because structuredClone() skips those of the prototype. @type {any} */
     this.data = bytes;
-    if (bytes && isJson) this.#isDataUnused = decode(this, bytes, delivery !== undefined);
+    if (bytes && isJson) this.#isDataUnused = decode(this, bytes);
     this.#receivedBytes = bytes;
     this.#typedNames = fields.typed;
     if (fields.typed) this.#receivedAttributes = { ...this.attributes };
