@@ -114,7 +114,7 @@ static void note_progress(void)
 }
 
 /* The process would end with the events that its other threads still publish. */
-static void refuse_events(struct evbus *bus, void *)
+static void halt_publishers(struct evbus *bus, void *)
 {
     atomic_fetch_or(&bus->metrics.watches, EVB_WATCH_TERMINATED);
 }
@@ -157,7 +157,7 @@ static void *run(void *)
 
     bool is_logging = false;
     evb_bus_list_each(find_logging, &is_logging); /* it also waits until the list is unlocked */
-    evb_bus_list_each(refuse_events, NULL);
+    evb_bus_list_each(halt_publishers, NULL);
     long long lost = evb_exit_send(note_progress);
     if (lost > 0 && is_logging)
         report(lost);
@@ -258,6 +258,13 @@ void evb_sigterm_forget(struct evbus *bus)
     if (--watch.buses == 0)
         stop();
     pthread_mutex_unlock(&lock);
+}
+
+/* An error would let a handler complete or fail its job without the event. */
+void evb_sigterm_halt(void)
+{
+    while (!evb_loop_any_turns_here())
+        poll(NULL, 0, -1);
 }
 
 /* Process 1 survives the default action, and would continue with muted buses. */

@@ -55,13 +55,14 @@ static evbus *open_watched(const char *close_timeout)
     return bus;
 }
 
-static void expect_stored(int count)
+static int count_stored(void)
 {
     evbus *bus = server_bus(server, NULL);
     evbus_list *list = evbus_history(bus, "type=row since=all", suite_patience(SOON));
-    ck_assert_int_eq(evbus_list_count(list), count);
+    int count = evbus_list_count(list);
     evbus_list_free(list);
     bus_end(bus);
+    return count;
 }
 
 static void publish_rows(evbus *bus)
@@ -83,7 +84,7 @@ static void publish_on_two_buses(void)
 START_TEST(all_buses_send_before_the_process_ends)
 {
     run_child(publish_on_two_buses);
-    expect_stored(2 * EVENTS);
+    ck_assert_int_eq(count_stored(), 2 * EVENTS);
 }
 END_TEST
 
@@ -118,34 +119,53 @@ static void hold_a_lock_of_the_loop(void)
 START_TEST(interrupted_thread_may_hold_what_the_loop_needs)
 {
     run_child(hold_a_lock_of_the_loop);
-    expect_stored(EVENTS);
+    ck_assert_int_eq(count_stored(), EVENTS);
 }
 END_TEST
 
-static int *accepted; /* shared with the child */
+static struct outcome {
+    atomic_int accepted, failed;
+} *outcome; /* shared with the child */
 
-/* The blocked loop keeps the process alive after the signal. */
+static void *publish_for_ever(void *bus)
+{
+    for (;;) {
+        atomic_fetch_add(evbus_publish(bus, "row", "1") > 0 ? &outcome->accepted : &outcome->failed,
+                         1);
+        nap_us(1000);
+    }
+    return NULL;
+}
+
+/* The blocked loop keeps the process alive after the signal, until the publisher has stopped. */
 static void publish_after_the_signal(void)
 {
+    enum { QUIET_NAPS = 200 };
+    pthread_t thread;
     evbus *bus = open_watched("1h");
     block_the_loop(bus);
-    publish_rows(bus);
+    must(pthread_create(&thread, NULL, publish_for_ever, bus) == 0);
+    EXPECT_SOON(atomic_load(&outcome->accepted) > 0);
     raise(SIGTERM);
 
-    int rc;
-    for (*accepted = EVENTS; (rc = evbus_publish(bus, "row", "1")) > 0; ++*accepted)
+    for (int naps = 0, seen = 0; naps < QUIET_NAPS; naps++) {
         nap_us(1000);
-    ck_assert_int_eq(rc, EVBUS_ECLOSED);
+        int accepted = atomic_load(&outcome->accepted);
+        naps = accepted == seen ? naps : 0;
+        seen = accepted;
+    }
     pthread_mutex_unlock(&shared);
 }
 
-START_TEST(publishing_fails_once_the_process_is_ending)
+/* After an error, a job's handler would go on without its follow-up, or fail a healthy job. */
+START_TEST(other_threads_stop_at_their_next_publish_call)
 {
-    accepted =
-        mmap(NULL, sizeof *accepted, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    ck_assert_ptr_ne(accepted, MAP_FAILED);
+    outcome =
+        mmap(NULL, sizeof *outcome, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    ck_assert_ptr_ne(outcome, MAP_FAILED);
     run_child(publish_after_the_signal);
-    expect_stored(*accepted);
+    ck_assert_int_eq(atomic_load(&outcome->failed), 0);
+    ck_assert_int_ge(count_stored(), atomic_load(&outcome->accepted));
 }
 END_TEST
 
@@ -240,7 +260,7 @@ int main(int argc, char **argv)
     suite_use_fixture(begin, end);
     suite_add(suite, NULL, all_buses_send_before_the_process_ends, 120);
     suite_add(suite, NULL, interrupted_thread_may_hold_what_the_loop_needs, 120);
-    suite_add(suite, NULL, publishing_fails_once_the_process_is_ending, 120);
+    suite_add(suite, NULL, other_threads_stop_at_their_next_publish_call, 120);
     suite_add(suite, NULL, blocked_loop_delays_the_end_only_by_close_timeout, 120);
     suite_add(suite, NULL, idle_bus_ends_at_once, 120);
     suite_add(suite, NULL, handler_goes_with_the_last_bus_and_is_not_inherited, 120);
