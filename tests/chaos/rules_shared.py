@@ -30,10 +30,22 @@ def unhandled_events(run: Run, team: list[Subscription], since: float) -> Iterat
             yield event
 
 
+def started_anew(run: Run, team: list[Subscription]) -> float:
+    """evbus_replay(7): after an empty restart, a holder that never knew the checkpoint starts as a new one."""
+    starts = [-inf]
+    for failover in (failover for failover in run.failovers if failover.emptied):
+        calls = [call for call in calls_of(team) if call.begin > failover.end]
+        first = min(calls, key=lambda call: call.begin, default=None)
+        if first and first.process.started > failover.cut:
+            starts.append(first.sub.confirmed)
+    return max(starts)
+
+
 def at_least_once(run: Run, kind: str) -> Iterator[Finding]:
     for team in teams(run, kind):
+        anew = started_anew(run, team)
         for event in unhandled_events(run, team, min(sub.confirmed for sub in team)):
-            if not is_loss_excused(run, team, event):
+            if event.at > anew and not is_loss_excused(run, team, event):
                 yield Finding(f"{team[0].name} never handled {event.id}", members(team), event)
 
 

@@ -19,7 +19,7 @@ from system import BUILD, RELEASE, spawn
 
 PROGRAMS = {"current": BUILD / "chaos-process", "asan": BUILD / "asan/chaos-process",
             "outrun": BUILD / "outrun_chaos-process", RELEASE: BUILD / "released" / RELEASE / "chaos-process"}
-SEED_SECONDS = 780
+SEED_SECONDS = 1400
 
 
 @dataclass

@@ -544,6 +544,9 @@ NEW_MEMBER = [line for line in RESENT if not line.startswith("w.2 0.5 log")] + r
     attempt("w.2", 9.1, 1, "succeed")
 LOST_FOR_GOOD = DEFAULTS + [gap(0, 80, "rolled-back", at=80), "journal 85 healed", "journal 86 snapshot",
                             "journal 86 stored p.1:2 80000-1", "journal 87 settled"]
+NEW_HOLDER = ["-durable p.1:1", "-durable p.1:2", "journal 2.5 start e.1 current",
+              "e.1 2.55 subscribe durable t.* 0 none - durable=d", "e.1 2.6 confirmed durable",
+              *call("e.1", 3.1, "durable", 2)]
 DUE_AFTER_A_RESTART = restart("snapshot", "2000-1") + [
     "-stored p.1:2", "journal 0 partition s 0", "p.1 7 publish p.1:3 scheduled s 0 0 1000", "p.1 7 published p.1:3 2",
     "p.1 7.1 report p.1:3 1 0 -", "journal 17.1 stored p.1:3 10000-3"]
@@ -579,6 +582,8 @@ RESENDING_CASES: list[tuple[str, list[str], str]] = [
     ("an empty restart loses an old event", LOST_FOR_GOOD + restart("empty", "0-0", 70), ""),
     ("it loses one within the window", LOST_FOR_GOOD + restart("empty", "0-0", 50),
      "acknowledged-is-kept accepted-is-kept"),
+    ("a new holder starts anew after an empty restart", NEW_HOLDER + restart("empty", "0-0", 1.2), ""),
+    ("it does after a snapshot", NEW_HOLDER + restart("snapshot", "0-0", 1.2), "durable-delivery"),
     ("an empty restart is reported", restart("empty", "0-0") + [gap(1, 5, "flushed")], ""),
     ("a snapshot is reported as one", restart("snapshot", "3000-2") + [gap(1, 5, "flushed")], "gaps-have-a-cause"),
     ("resending delays a scheduled event", DUE_AFTER_A_RESTART + ["journal 17.1 stored p.1:2 8000-2"], ""),
