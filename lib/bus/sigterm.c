@@ -260,13 +260,6 @@ void evb_sigterm_forget(struct evbus *bus)
     pthread_mutex_unlock(&lock);
 }
 
-/* An error would let a handler complete or fail its job without the event. */
-void evb_sigterm_halt(void)
-{
-    while (!evb_loop_any_turns_here())
-        poll(NULL, 0, -1);
-}
-
 /* Process 1 survives the default action, and would continue with muted buses. */
 int evbus_send_at_sigterm(evbus *bus, int replaces_handler)
 {

@@ -9,8 +9,8 @@
 -- reply  {receivers or why it was refused, epoch, last position, first position or "", length or -1 (no stream),
 --        server's time (ms), entries before this stream was made, position of the newest entry that was trimmed (its
 --        time may be that of the next entry), 1 if Redis is at maxmemory, the state's `unstored` or "", the newest
---        stamp in `dropped` (record_drops.lua), the limits of age, events and bytes that apply to a service if the state
---        has `limits`, 1 if a service has holds to import (unreported.lua)}. A number that does not apply is 0
+--        stamp in `dropped` (record_drops.lua), the limits of age, events and bytes that apply to a service if the
+--        state has `limits`, 1 if a service has holds to import (unreported.lua)}. A number that does not apply is 0
 --
 -- For an observer it writes nothing, and the epoch is "" until another bus has set it. Two more roles change nothing,
 -- and reply 1 or an error: "probe" checks whether the user may keep the history, and "probe-script" only whether it
