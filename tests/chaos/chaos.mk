@@ -43,10 +43,12 @@ chaos: $(CHAOS_PROGRAMS) $(if $(filter asan,$(WITH)),chaos-sanitized) \
 
 # Seeds 3, 21 and 1029 have one server, 4 a Sentinel, 17 a sharded Cluster and 10019 an unsharded one.
 # 1029 has all job features. 4, 17 and 1029 use ack=explicit. 17 and 21 have chains. 100000045 has a proxy
-# and a rare type. 100000004 keeps the default settings, and uses up the reserve.
+# and a rare type; its Redis needs a whole CPU after the last failover, so it runs alone. 100000004 keeps
+# the default settings, and uses up the reserve.
 check-chaos: $(CHAOS_PROGRAMS) chaos-sanitized
 	@python3 -B tests/chaos/selftest.py
-	@$(CHAOS) --seed 3 17 1029 10019 21 100000045 100000004 --jobs 4
+	@$(CHAOS) --seed 100000004 3 17 1029 10019 21 --jobs 4
+	@$(CHAOS) --seed 100000045
 	@$(CHAOS) --seed 4 --with asan
 
 .PHONY: chaos check-chaos check-outrun chaos-sanitized

@@ -148,7 +148,8 @@ class Shard:
             info = self.replica.info("replication")
             return info.get("master_link_status") == "up" and info["master_port"] == str(self.master.port)
 
-        require("the replication link", linked)
+        # A master sends 16 KiB of its snapshot in each turn of its loop, and resent events make those turns long.
+        require("the replication link", linked, 240)
         offset = int(self.master.info("replication")["master_repl_offset"])
         require("the replica", lambda: int(self.replica.info("replication")["slave_repl_offset"]) >= offset)
 

@@ -57,8 +57,8 @@ def wait_for(condition: Callable[[], object], seconds: float = 60, interval: flo
         time.sleep(interval)
 
 
-def require(what: str, condition: Callable[[], object]) -> None:
-    if not wait_for(condition):
+def require(what: str, condition: Callable[[], object], seconds: float = 60) -> None:
+    if not wait_for(condition, seconds):
         raise SetupError(f"timed out waiting for {what}")
 
 
