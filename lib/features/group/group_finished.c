@@ -18,7 +18,7 @@ enum {
     CALL_FIELDS = 256,
     COUNT_EVERY = 1024, /* jobs; a restart that loses nothing adds at most these to the hash */
 };
-enum { LOOK_MS = 100, WAIT_MS = 1500 }; /* while the bus resends */
+enum { LOOK_MS = 100, WAIT_MS = 15000 }; /* while the bus resends */
 
 #define HAS_FOLLOW_UPS UINT64_C(1) /* the lowest bit of a fingerprint in the ring */
 
@@ -252,6 +252,13 @@ static void list_group(struct evb_group *group)
 
 /* ---- after a reconnect ---- */
 
+static void end_wait_of_others(struct evb_groups *all)
+{
+    if (all->finished.is_awaited)
+        put_field(all, EVB_FINISHED_WAIT, 0);
+    all->finished.is_awaited = false;
+}
+
 /* The newest jobs go first, in case the hash fills. */
 static void on_count(const struct evb_reply *reply, void *user)
 {
@@ -269,28 +276,30 @@ static void on_count(const struct evb_reply *reply, void *user)
         if (job->began_ms > jobs->horizon_ms && may_skip(all, job))
             put(all, job->print & ~HAS_FOLLOW_UPS, 0);
     }
+    end_wait_of_others(all);
     evb_finished_flush(all);
     evb_group_send_soon(all);
 }
 
-static void make_others_wait(struct evb_groups *all)
+static bool is_resending(const struct evb_groups *all)
 {
-    struct evb_finished_jobs *jobs = &all->finished;
-    int64_t now_ms = evb_clock_mono_ms();
-    evb_group_wake_at(all, now_ms + LOOK_MS);
-    if (now_ms - jobs->waited_ms < WAIT_MS / 3)
-        return;
-    jobs->waited_ms = now_ms;
-    put_field(all, EVB_FINISHED_WAIT, WAIT_MS);
+    return atomic_load(&all->bus->account.resent.events) > 0;
 }
 
 void evb_finished_on_link_up(struct evb_groups *all)
 {
+    struct evb_finished_jobs *jobs = &all->finished;
     if (!all->down_ms || !evb_redis_may_have_lost(all->redis))
         return;
-    all->finished.state = EVB_FINISHED_DUE;
-    all->finished.loss_ms = evb_clock_mono_ms();
-    clear_fields(&all->finished); /* the follow-ups of these jobs may be lost */
+    jobs->state = EVB_FINISHED_DUE;
+    jobs->loss_ms = evb_clock_mono_ms();
+    clear_fields(jobs); /* the follow-ups of these jobs may be lost */
+
+    /* On a slow link, a renewal would be stuck behind the resent events. */
+    jobs->is_awaited = is_resending(all);
+    if (jobs->is_awaited)
+        put_field(all, EVB_FINISHED_WAIT, WAIT_MS);
+    evb_finished_flush(all);
 }
 
 void evb_finished_on_link_down(struct evb_groups *all)
@@ -312,8 +321,8 @@ void evb_finished_send(struct evb_groups *all, bool is_heartbeat)
     struct evb_finished_jobs *jobs = &all->finished;
     if (!evb_group_is_ready(all) || all->phase >= EVB_GROUPS_SETTLING)
         return;
-    if (jobs->state == EVB_FINISHED_DUE && atomic_load(&all->bus->account.resent.events) > 0)
-        make_others_wait(all);
+    if (jobs->state == EVB_FINISHED_DUE && is_resending(all))
+        evb_group_wake_at(all, evb_clock_mono_ms() + LOOK_MS);
     else if (jobs->state == EVB_FINISHED_DUE &&
              evb_redis_send(all->redis, (const char *[]){"GET", all->wire.finished_count, NULL},
                             on_count, all))
@@ -328,6 +337,7 @@ void evb_finished_send(struct evb_groups *all, bool is_heartbeat)
 void evb_finished_leave(struct evb_groups *all)
 {
     const char *words[] = {"PEXPIRE", all->wire.finished_count, "0", NULL};
+    end_wait_of_others(all);
     evb_finished_flush(all);
     if (all->finished.stored > 0)
         evb_redis_send(all->redis, words, evb_redis_ignore, all);

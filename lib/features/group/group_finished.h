@@ -9,7 +9,7 @@
  *   a job's fingerprint   0 if it is finished, or the time until which it counts as running
  *   a group's fingerprint "START SEEN" (event/resent.h), from the bus that has created the group
  *   "<" and a key's       the first time of the oldest job of that ordering key that has run since
- *   EVB_FINISHED_WAIT     the time until which some bus has more to add
+ *   EVB_FINISHED_WAIT     "UNTIL BUSES": how long members wait, and for how many buses to add more
  *
  * Times are the server's. A job is listed only if skipping it loses nothing, so the bus first
  * resends its own follow-ups. A job that is not listed runs again.

@@ -259,7 +259,7 @@ struct evb_finished_jobs { /* group_finished.c */
     uint64_t stored;         /* the last count that was sent to Redis or read there */
     int64_t horizon_ms;      /* monotonic, as of the last disconnection: older jobs are forgotten */
     int64_t loss_ms;         /* monotonic: when it last reached a server that may have lost data */
-    int64_t waited_ms;       /* monotonic: when it last made the other members wait */
+    bool is_awaited;         /* it has asked the other members to wait for its list */
     struct evb_words fields; /* for the hash, not yet sent */
 };
 

@@ -458,6 +458,43 @@ START_TEST(members_wait_while_another_has_more_to_list)
 }
 END_TEST
 
+/* Its list of finished jobs follows its own events, which need about six seconds. */
+START_TEST(members_wait_for_one_that_resends_on_a_slow_link)
+{
+    enum { OWN_EVENTS = 100, OWN_BYTES = 10000 };
+    char url[40];
+    struct middle *middle = middle_start();
+    const struct middle_act fast = {.path = server->socket, .forget = true};
+    const struct middle_act slow = {.path = server->socket, .forget = true, .pause_us = 100000};
+    middle_become(middle, &fast, NULL);
+    snprintf(url, sizeof url, "redis://127.0.0.1:%d", middle_port(middle));
+    evbus *worker = add_bus(bus_with("redis.url", url, "reconnect.max.retries", "0", NULL));
+    must_subscribe(worker, "job.run", "group=g", recorder_handle, &seen);
+    publisher = open_bus(NULL, NULL);
+    publish_jobs(1, JOBS);
+    expect_finished(STREAM, JOBS);
+    for (int n = 1; n <= OWN_EVENTS; n++) {
+        evbus_event *event = event_numbered("report.made", 1, n, OWN_BYTES);
+        must(evbus_publish_event(worker, event, 0) > 0);
+        evbus_event_unref(event);
+    }
+    flush(worker);
+    evbus *other = start_worker("job.run");
+
+    crash();
+    middle_become(middle, &slow, NULL);
+    evbus_reconnect(worker);
+    expect_connected(worker, SOON);
+    reconnect(other);
+    ck_assert_int_eq(resend(STREAM, JOBS), 0);
+    ck_assert_int_eq(server_command(server, "EVAL %s 1 " HASH,
+                                    "return redis.call('HGET', KEYS[1], 'wait') == '0 0'"),
+                     1);
+    end_bus(worker, bus_end);
+    middle_free(middle);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("group_resent");
@@ -476,5 +513,6 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, reconnecting_to_a_running_server_lists_nothing, 120);
     suite_add(suite, NULL, restart_that_loses_nothing_lists_only_the_last_jobs, 120);
     suite_add_realtime(suite, NULL, members_wait_while_another_has_more_to_list, 120);
+    suite_add_realtime(suite, NULL, members_wait_for_one_that_resends_on_a_slow_link, 120);
     return suite_run(suite, argc, argv);
 }
