@@ -3,12 +3,13 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator
+from functools import lru_cache
 from math import inf
 
 from facts import (CLOCK_TOLERANCE, Finding, calls_of, is_loss_excused, is_mixed, is_owed, jumps, may_be_lost,
                    members, ordered_groups, overlaps, rollback_spans, rollbacks, stalls_of, survived, teams,
-                   troubles_of, undone_spans)
-from logs import Call, Event, Run, Span, Subscription
+                   troubles_of, undone_spans, window_of)
+from logs import Call, Event, Process, Run, Span, Subscription
 
 CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
 PREFETCH_SECONDS = 3  # how long a process may work on what it had fetched before a fault
@@ -187,6 +188,18 @@ def is_handed_over(run: Run, team: list[Subscription], previous: Call, call: Cal
                and other.event.publisher is event.publisher and other.event.at < event.returned)
 
 
+@lru_cache(maxsize=32)
+def resending_of(run: Run, process: Process) -> list[Span]:
+    """When its checkpoints waited behind the follow-ups that it resent. It may have been killed meanwhile."""
+    ends: dict[float, float] = {}
+    for event in run.events.values():
+        if event.publisher is process and event.kind == "follow-up" and window_of(process):
+            for failover, _ in rollbacks(run, event):
+                resent = run.time_of(max(run.stored[event.id])) if event.id in run.stored else process.ended
+                ends[failover.end] = max(ends.get(failover.end, resent), resent)
+    return list(ends.items())
+
+
 def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call: Call) -> str:
     holder, replaced = previous.process, superseded(team, previous)
     if call.process is holder and replaced > call.begin:
@@ -198,7 +211,7 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
         return ""  # A former holder finishes what it had received.
     if is_reread(run, team, previous, call):
         return ""
-    saveable, troubles = saveable_from(run, previous), troubles_of(run, holder)
+    saveable, troubles = saveable_from(run, previous), troubles_of(run, holder) + resending_of(run, holder)
     if saveable < inf:
         saveable = max(saveable, held_until(team, previous))
     lapses = []
