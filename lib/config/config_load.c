@@ -170,8 +170,9 @@ static bool defers_ca_error(const evbus_config *draft, const struct env_layer *l
  * anything, and a name such as "worker #1" does no harm. */
 static int check_comment(enum evb_cfg id, const char *name, const char *value)
 {
-    if (evb_config_rows[id].secret || id == EVB_CFG_BUS_NAME || id == EVB_CFG_GROUP_CONSUMER ||
-        (!strstr(value, " #") && !strstr(value, "\t#")))
+    bool has_comment = strstr(value, " #") || strstr(value, "\t#") || !strncmp(value, "# ", 2);
+    if (!has_comment || evb_config_rows[id].secret || id == EVB_CFG_BUS_NAME ||
+        id == EVB_CFG_GROUP_CONSUMER)
         return 0;
     return evb_fail(EVBUS_EINVAL,
                     "%s: holds a comment: move it to a line of its own, or if the '#' is intended, "

@@ -175,6 +175,7 @@ static const struct {
     {"EVBUS_TLS_VERIFY", "no", EVBUS_EINVAL, "EVBUS_TLS_VERIFY: \"no\" is not one of full|ca|none"},
     {"ENABLE_REDIS_EVENTS", "perhaps", EVBUS_EINVAL, "ENABLE_REDIS_EVENTS: \"perhaps\" is not"},
     {"EVBUS_KEY_PREFIX", "shop # prod", EVBUS_EINVAL, "EVBUS_KEY_PREFIX: holds a comment"},
+    {"EVBUS_KEY_PREFIX", "# prod", EVBUS_EINVAL, "EVBUS_KEY_PREFIX: holds a comment"},
     {"APP_OUTBOX_FILE", "/a\t#b", EVBUS_EINVAL, "APP_OUTBOX_FILE: holds a comment"},
     {"REDIS_HOST", "a\nb", EVBUS_EINVAL, "REDIS_HOST: holds a control character"},
 };
