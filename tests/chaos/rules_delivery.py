@@ -239,6 +239,12 @@ def counters_agree(run: Run) -> Iterator[Finding]:
                 yield Finding(f"{process.name} counted {process.statistics[name]} {name}, not {count}", [process])
 
 
+def has_reported_empty_restart(run: Run, process: Process, event: Event) -> bool:
+    """That gap begins at the last event that the process received, because it has missed no earlier one."""
+    return any(failover.emptied and gap.cause == "flushed" and gap.at > failover.cut
+               for failover, _ in rollbacks(run, event) for gap in process.gaps)
+
+
 def rollbacks_are_reported(run: Run) -> Iterator[Finding]:
     """A process that received an event which a rollback removed for good reports a gap that covers it."""
     for sub in unshared(run):
@@ -247,7 +253,8 @@ def rollbacks_are_reported(run: Run) -> Iterator[Finding]:
             if event.kind != "event" or is_local(sub, event) or event.id in run.stored or was_trimmed(run, event):
                 continue
             if survived(run, sub.process) and sub.unsubscribed == inf and rollbacks(run, event) and \
-                    not any(covers(run, gap, sub, event) for gap in sub.process.gaps):
+                    not any(covers(run, gap, sub, event) for gap in sub.process.gaps) and \
+                    not has_reported_empty_restart(run, sub.process, event):
                 yield Finding(f"no gap covers {event.id}, which {sub} had received", [sub.process], event)
 
 
