@@ -22,7 +22,7 @@
 #include <unistd.h>
 
 #define MAX_PROBES 32
-#define MAX_ROWS   128
+#define MAX_ROWS   256
 #define MIN_ROUNDS 3 /* whatever time they take */
 
 struct suite {

@@ -63,6 +63,16 @@
         VS_NCHAN(kind, "memory.own", "memory per client, own type", "own", "kib", "KiB", 1),       \
         VS_NCHAN(kind, "memory.shared", "memory per client, shared type", "shared", "kib", "KiB",  \
                  1)
+/* See values/README.md. Each name is a group, so that it has its own rounds. */
+#define VALUE(name, peer, sample)                                                                  \
+    {                                                                                              \
+        "values-" name "." sample, "CPU vs " peer, "carry_" name " evbus " sample,                 \
+            "carry_" name " peer " sample, "cpu_ns", "ns", GOAL_NONE, 0                            \
+    }
+#define SIZES(name, peer, kind) VALUE(name, peer, kind ".small"), VALUE(name, peer, kind ".large")
+#define VALUES(name, peer)                                                                         \
+    SIZES(name, peer, "floats"), SIZES(name, peer, "hashes"), SIZES(name, peer, "string"),         \
+        SIZES(name, peer, "unicode"), SIZES(name, peer, "nested"), SIZES(name, peer, "bytes")
 #define LARGE "types=20 size=16384"
 #define JOBS  "jobs=exact"
 
@@ -150,6 +160,12 @@ const struct bench_row bench_rows[] = {
     FLEET("far.catchup", "durable catching up, 20 ms", "delay=20 backlog=200000", 0.65),
     GATEWAY("ws", 0),
     GATEWAY("sse", 3),
+    VALUES("python", "json"),
+    VALUES("node", "JSON"),
+    VALUES("go", "encoding/json"),
+    VALUES("lua", "cjson"),
+    VALUES("tool", "jansson"),
+    VALUES("gateway", "jansson"),
 };
 
 const size_t bench_row_count = sizeof bench_rows / sizeof *bench_rows;
