@@ -177,13 +177,13 @@ local function digits(number)
     if number % 1 == 0 and math.abs(number) <= 2 ^ 63 then
         return ("%.0f"):format(number)
     end
-    for precision = 14, 16 do
-        local written = ("%." .. precision .. "g"):format(number)
-        if tonumber(written) == number then
-            return written
-        end
+    -- Most computed fractions need 16 or 17 digits.
+    local long = ("%.16g"):format(number)
+    if tonumber(long) ~= number then
+        return ("%.17g"):format(number)
     end
-    return ("%.17g"):format(number)
+    local short = ("%.15g"):format(number)
+    return tonumber(short) == number and short or long
 end
 
 -- C would cut the text off at a NUL. For a value that may hold a password, the error shows `label` instead.
@@ -287,11 +287,14 @@ local function json()
     return evbus.json or error("JSON needs lua-cjson, or another module in evbus.json", 0)
 end
 
--- Replaces each number that needs more than 14 digits with a string: the marker, then the digits. Copies only the
+local CJSON_DIGITS = 14
+
+-- Replaces each number that may need more digits with a string: the marker, then the digits. Copies only the
 -- tables that change.
 local function mark_numbers(value, marker)
-    if type(value) == "number" and value == value and digits(value) ~= tostring(value) then
-        return marker .. digits(value)
+    if type(value) == "number" then
+        local written = digits(value)
+        return #written > CJSON_DIGITS and marker .. written or value
     elseif type(value) ~= "table" then
         return value
     end
