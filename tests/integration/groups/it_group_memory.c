@@ -268,9 +268,10 @@ static const struct {
     int before; /* MiB */
     double free;
     int after;
-} letters[] = {{NULL, 6, 0.11, 6}, {NULL, 1, 0.11, 3}, {"256MiB", 6, 0.11, 8}, {NULL, 6, 0.3, 8}};
+} letters[] = {{NULL, 6, 0.08, 6}, {NULL, 1, 0.11, 3}, {"256MiB", 6, 0.11, 8}, {NULL, 6, 0.3, 8}};
 
-/* Two more MiB are rejected. An eighth of maxmemory is about 5 MiB. */
+/* Two more MiB are rejected. An eighth of maxmemory is about 5 MiB. Redis 8 counts the garbage of
+ * Lua, so its free memory varies by over 1 MiB. */
 START_TEST(dead_letters_stop_growing_when_memory_is_short)
 {
     bus_end(producer);
