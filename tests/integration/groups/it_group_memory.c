@@ -268,10 +268,9 @@ static const struct {
     int before; /* MiB */
     double free;
     int after;
-} letters[] = {{NULL, 6, 0.08, 6}, {NULL, 1, 0.11, 3}, {"256MiB", 6, 0.11, 8}, {NULL, 6, 0.3, 8}};
+} letters[] = {{NULL, 6, 0.11, 6}, {NULL, 1, 0.11, 3}, {"256MiB", 6, 0.11, 8}, {NULL, 6, 0.3, 8}};
 
-/* Two more MiB are rejected. An eighth of maxmemory is about 5 MiB. Redis 8 counts the garbage of
- * Lua, so its free memory varies by over 1 MiB. */
+/* Two more MiB are rejected. An eighth of maxmemory is about 5 MiB. */
 START_TEST(dead_letters_stop_growing_when_memory_is_short)
 {
     bus_end(producer);
@@ -283,6 +282,8 @@ START_TEST(dead_letters_stop_growing_when_memory_is_short)
     bury_mib(worker, letters[_i].before);
     server_command(server, "CONFIG SET maxmemory 0");
     server_command(server, "SETRANGE other %d x", 28 * MIB);
+    /* Redis 8 counts the garbage of Lua as used memory, and would have more room once that is gone. */
+    ck_assert_int_eq(server_command(server, "SCRIPT FLUSH SYNC"), 0);
     leave_free(letters[_i].free);
     bury_mib(worker, 2);
     ck_assert_int_ge(count_letters(), letters[_i].after * EVENTS_PER_MIB - 1);
