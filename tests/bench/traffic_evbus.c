@@ -24,7 +24,6 @@ static void *open_bus(int port)
     snprintf(text, sizeof text, "%d", port);
     must(evbus_config_set(config, "redis.host", "127.0.0.1"), "redis.host");
     must(evbus_config_set(config, "redis.port", text), "redis.port");
-    must(evbus_config_set(config, "outbox.full", "reject"), "outbox.full");
     for (char **word = traffic->words; *word; word++) {
         int length = (int)strcspn(*word, "=");
         snprintf(text, sizeof text, "%.*s", length, *word);
@@ -63,13 +62,9 @@ static void flush(void *bus)
     must(evbus_flush(bus, WAIT_MS), "flushing");
 }
 
-/* The outbox can fill within the window: Redis's replies may be read after the events arrive. */
 static void publish(void *bus, const char *type, const char *data, int64_t number)
 {
-    int result, left = WAIT_MS;
-    while ((result = try_publish(bus, type, data, number)) == EVBUS_EFULL && left-- > 0)
-        probe_sleep_ms(1);
-    must(result, "publishing");
+    must(try_publish(bus, type, data, number), "publishing");
     if (traffic->publishers > 1)
         flush(bus);
 }
