@@ -417,7 +417,8 @@ class Injector:
         if "idle" in extras:
             self.fleet.set_flowing(False)
         if restored:  # Its backlog gets no reports, so only the next step can show that the old master had it.
-            wait_for(lambda: b" report " in self.fleet.log(restored.target), 5)
+            role = restored.target
+            wait_for(lambda: b" report " in self.fleet.log(role), 5)
         for partition, position in kept.items():
             self.journal.write("kept", partition, position)
             self.history.record_entries("unreplicated", old, partition, position)
