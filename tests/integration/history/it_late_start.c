@@ -132,6 +132,7 @@ START_TEST(events_of_another_channel_keep_their_order)
     atomic_int others = 0;
     set_up(NULL);
     evbus *bus = server_bus(server, NULL);
+    expect_connected(bus, SOON);
     must_subscribe(bus, "price.b", NULL, handle_count, &others);
     publish(EARLIER, 1, 2);
     expect_count(&others, 1, SOON);
@@ -145,6 +146,42 @@ START_TEST(events_of_another_channel_keep_their_order)
     expect_exactly(12);
     expect_count(&others, 7, SOON);
     ck_assert_int_eq(others, 7);
+    tear_down(bus);
+}
+END_TEST
+
+enum { HOUR_MS = 3600 * 1000 };
+
+/* The subscription seems new until its first event has arrived. */
+static int age_and_record(evbus_sub *sub, evbus_event *event, void *user)
+{
+    if (recorder_received(user) == 0)
+        sub->created_ms -= HOUR_MS;
+    return recorder_handle(sub, event, user);
+}
+
+START_TEST(early_event_of_another_channel_is_not_repeated)
+{
+    if (server_skip_in_cluster("the event and the confirmation must share a connection"))
+        return;
+    atomic_int others = 0;
+    set_up(NULL);
+    evbus *bus = server_bus(server, NULL);
+    expect_connected(bus, SOON);
+    must_subscribe(bus, "price.b", NULL, handle_count, &others);
+    bus_hold_loop(bus, &is_held);
+    evbus_sub *sub = bus_subscribe(bus, "price.*", "deliver=inline", age_and_record, &got);
+    sub->created_ms += HOUR_MS;
+    nap_us(MARGIN_US);
+    publish(0, 2, 3);
+    server_command(server, "PING"); /* Redis has now written the event */
+    server_stop(server);
+    is_held = 0;
+    EXPECT_SOON(recorder_has(&got, 0, 2));
+    server_continue(server);
+
+    EXPECT_SOON(recorder_has(&got, 0, 3));
+    ck_assert_int_eq(recorder_received(&got), 2);
     tear_down(bus);
 }
 END_TEST
@@ -280,6 +317,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("late_start");
     suite_add_loop(suite, "connected", connected_bus_reads_since_the_call, 120, 5);
     suite_add(suite, "overlap", events_of_another_channel_keep_their_order, 120);
+    suite_add(suite, "overlap", early_event_of_another_channel_is_not_repeated, 120);
     suite_add(suite, "first_connection", first_connection_reads_since_the_call, 120);
     suite_add(suite, "reconnect", reconnecting_repeats_nothing, 120);
     suite_add_loop(suite, "unreadable", live_events_arrive_without_a_read, 120, 3);

@@ -1,5 +1,6 @@
 /* it_oversize.c - an event for which Redis closes the connection fails and blocks no later one.
  * Disconnections for other reasons fail no event. */
+#include "bus/bus.h"
 #include "harness/bus.h"
 #include "harness/cluster.h"
 #include "harness/middle.h"
@@ -136,6 +137,55 @@ START_TEST(flapping_connection_fails_no_event)
 }
 END_TEST
 
+/* Runs on the loop. The event fails at the next disconnection, if that comes within 250 ms. */
+static int accuse(evbus_sub *sub, evbus_event *, void *is_accused)
+{
+    struct evbus *bus = sub->keeper;
+    struct evb_redis *redis = &bus->partition[0].redis;
+    const struct evb_item *item = evb_outbox_find(&redis->outbox, EVB_FIND_WRITTEN);
+    if (item) {
+        redis->oversize.seq = item->seq;
+        redis->oversize.closes = 5;
+        redis->oversize.window_ms = 250;
+        atomic_store((atomic_int *)is_accused, 1);
+    }
+    return 0;
+}
+
+static bool is_in_flight_and_accused(evbus *bus, atomic_int *is_accused)
+{
+    evbus_event *event = evbus_event_new("accuse");
+    must(evbus_publish_event(bus, event, EVBUS_LOCAL_ONLY) >= 0);
+    evbus_event_unref(event);
+    return *is_accused;
+}
+
+/* The link takes at least half a second for the bytes before the cut. */
+START_TEST(late_disconnection_clears_the_event)
+{
+    char url[40];
+    atomic_int is_accused = 0;
+    struct server *server = server_start(NULL);
+    struct middle *middle = middle_start();
+    const struct middle_act slow = {.path = server->socket, .forget = true, .pause_us = 8000};
+    middle_become(middle, &slow, NULL);
+    snprintf(url, sizeof url, "redis://127.0.0.1:%d", middle_port(middle));
+    evbus *bus = bus_with("redis.url", url, SETTINGS, NULL);
+    bus_subscribe(bus, "accuse", "scope=local", accuse, &is_accused);
+    expect_connected(bus, SOON);
+
+    middle_cut_after(middle, MIB, false);
+    publish_large(bus, "report.made", (size_t)2 * MIB);
+    EXPECT_SOON(is_in_flight_and_accused(bus, &is_accused));
+    must(evbus_flush(bus, FLUSH_MS) == 0);
+    ck_assert_int_gt(evbus_stat(bus, "disconnects"), 0);
+    ck_assert_int_eq(server_command(server, "XLEN evbus:history:{0}"), 1);
+    bus_end(bus);
+    middle_free(middle);
+    server_free(server);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("oversize");
@@ -146,5 +196,6 @@ int main(int argc, char **argv)
     else
         suite_add(suite, NULL, partitions_keep_their_healthy_events, 180);
     suite_add(suite, NULL, flapping_connection_fails_no_event, 180);
+    suite_add(suite, NULL, late_disconnection_clears_the_event, 180);
     return suite_run(suite, argc, argv);
 }
