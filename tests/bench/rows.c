@@ -157,7 +157,7 @@ const struct bench_row bench_rows[] = {
     FLEET("far.jobs", "jobs, 20 ms round trip", "delay=20 " JOBS, 0.8),
     FLEET("far.chain", "jobs with follow-ups, 20 ms", "delay=20 jobs=chained", 1),
     FLEET("far.claims", "claims, 20 ms, vs JetStream's jobs", "delay=20 jobs=claimed", 0.6),
-    FLEET("far.catchup", "durable catching up, 20 ms", "delay=20 backlog=200000", 0.65),
+    FLEET("far.catchup", "durable catching up, 20 ms", "delay=20 backlog=200000", 1),
     GATEWAY("ws", 0),
     GATEWAY("sse", 3),
     VALUES("python", "json"),

@@ -24,6 +24,10 @@ void evb_ranges_advance(struct evb_ranges *ranges, const char *epoch, uint64_t n
  * between the reader and that one. */
 const struct evb_range *evb_ranges_find(const struct evb_ranges *ranges, uint64_t number,
                                         int64_t *bytes_before);
+/* A result of evb_ranges_find() together with those that follow it, until they reach the entry
+ * `number` or would exceed `max_bytes`. */
+struct evb_range evb_ranges_merge(const struct evb_ranges *ranges, const struct evb_range *first,
+                                  uint64_t number, int64_t max_bytes);
 
 /* Requests at most `entries` after the first position, up to the second. False: not sent. */
 bool evb_ranges_read(struct evb_ranges *ranges, struct evb_position after, struct evb_position last,

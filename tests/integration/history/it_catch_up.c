@@ -186,6 +186,7 @@ static int handle_at_full_width(evbus_sub *sub, evbus_event *event, void *user)
     ck_assert_int_eq(atoi(evbus_event_data(event, NULL) + 1), handled);
     reader->page.least = EVB_PREFETCH_MOST;
     reader->budget = EVB_PACING_MAX_BYTES;
+    reader->may_read_ahead = false;
     reader->pipeline.took_us = 0;
     if (reader->pipeline.entries > widest)
         widest = (int)reader->pipeline.entries;

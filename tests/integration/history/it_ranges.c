@@ -35,6 +35,7 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
     ck_assert_int_gt(number, newest);
     reader->page.least = reader->page.most = WINDOW;
     reader->budget = EVB_PACING_MAX_BYTES;
+    reader->may_read_ahead = false;
     if (reader->pipeline.count > deepest)
         deepest = reader->pipeline.count;
     if (reader->pipeline.misses > misses)
