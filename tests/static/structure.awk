@@ -22,8 +22,8 @@ function keep_together(folder, i) {
     last[folder] = i
 }
 BEGIN {
-    # This header defines a struct that the parts X_y.c below X.c work on. symbols.awk checks what the parts call.
-    shared["redis/shard/shard"] = 0
+    # These headers define a struct that the parts X_y.c below X.c work on. symbols.awk checks what the parts call.
+    shared["redis/shard/shard"] = shared["redis/history/reader"] = 0
     n = split(src, order, " ")
     for (i = 1; i <= n; i++) {
         sub(/^lib\//, "", order[i]); sub(/\.c$/, "", order[i])
