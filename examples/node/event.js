@@ -23,31 +23,26 @@ function withTypes(attributes, names) {
   return { ...attributes, ...Object.fromEntries(names.map((name) => [name, fromJson(attributes[name])])) };
 }
 
-/** Up to this length, decoding JSON data costs about as much as putting it off. */
-const SMALL = 1024;
+/** Stands for JSON data that the program has neither read nor assigned. */
+const UNUSED = Symbol('unused');
+
+/** The key of a function that reads or assigns the data. Unlike a private member, it also works through a Proxy. */
+const USE_DATA = Symbol('use data');
 
 /**
- * Makes `data` the value of the JSON. If that is invalid, reading `data` throws.
- * @param {{ data: unknown }} event
- * @param {Buffer} json
- * @returns {(() => boolean) | undefined} if decoding is put off: whether `data` is still unused
+ * The property `data` for JSON. All events share its functions; with its own, each would be several times as large.
+ * @type {PropertyDescriptor & ThisType<any>}
  */
-function decode(event, json) {
-  try {
-    if (json.length <= SMALL) return void (event.data = fromJson(json.toString()));
-  } catch {
-    // The getter reports it.
-  }
-  /** @type {{ value: unknown } | undefined} */
-  let known;
-  Object.defineProperty(event, 'data', {
-    get: () => (known ??= { value: fromJson(json.toString()) }).value,
-    set(value) {
-      known = { value };
-    },
-  });
-  return () => known === undefined;
-}
+const decodedOnUse = {
+  enumerable: true,
+  configurable: true,
+  get() {
+    return this[USE_DATA](UNUSED);
+  },
+  set(value) {
+    this[USE_DATA](value);
+  },
+};
 
 /**
  * Whether a value is that of a JSON text.
@@ -82,7 +77,8 @@ class Event {
   #receivedAttributes;
   /** @type {string[] | undefined} */
   #typedNames;
-  #isDataUnused;
+  /** @type {unknown} */
+  #data;
 
   static {
     deliveryOf = (event) => (event instanceof Event && #delivery in event ? event.#delivery : undefined);
@@ -127,12 +123,29 @@ class Event {
     this.bytes = bytes;
     this.isJson = isJson;
     this.#delivery = delivery;
-    /** An own property, because structuredClone() skips those of the prototype. @type {any} */
-    this.data = bytes;
-    if (bytes && isJson) this.#isDataUnused = decode(this, bytes);
+    // An own property, because structuredClone() skips those of the prototype.
+    if (bytes && isJson) {
+      this.#data = UNUSED;
+      Object.defineProperty(this, 'data', decodedOnUse);
+      Object.defineProperty(this, USE_DATA, { value: this.#useData.bind(this) });
+    } else {
+      /** @type {any} */
+      this.data = bytes;
+    }
     this.#receivedBytes = bytes;
     this.#typedNames = fields.typed;
     if (fields.typed) this.#receivedAttributes = { ...this.attributes };
+  }
+
+  /**
+   * If the JSON is invalid, each read throws.
+   * @param {unknown} assigned UNUSED for a read
+   */
+  #useData(assigned) {
+    if (assigned !== UNUSED) this.#data = assigned;
+    else if (this.#data === UNUSED)
+      this.#data = fromJson(/** @type {Buffer} */ (this.#receivedBytes).toString());
+    return this.#data;
   }
 
   #checkChanges() {
@@ -142,7 +155,7 @@ class Event {
     }
 
     const { bytes } = this;
-    const mayDiffer = bytes === this.#receivedBytes && !this.#isDataUnused?.() && this.data !== bytes;
+    const mayDiffer = bytes === this.#receivedBytes && this.#data !== UNUSED && this.data !== bytes;
     if (mayDiffer && !(bytes && this.isJson && matchesJson(this.data, bytes.toString())))
       throw new TypeError('event.data: it was changed; pass the type and the data instead of the event');
     if (this.#hasUnsentAttributes())
