@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Compares figures that the machine's load does not change with COUNTS, a file of "name value" lines:
 #   PATH           instructions for one event on a path without I/O, under valgrind (count.c)
+#   lua-floats     instructions for publishing 100 fractions in LuaJIT's interpreter (values/count.lua)
+#   tool-text      instructions for an event with 16 KiB of text in `evbus history`
 #   commands-KIND  commands that Redis runs for an event, listing or heartbeat (commands.c); no increase is allowed
 #   bus-bytes      memory that opening a local bus allocates (count.c)
 #   library-bytes  size of the stripped shared library
@@ -10,7 +12,8 @@ set -euo pipefail
 shopt -s inherit_errexit
 B=${B:-build}
 COUNTS=${COUNTS:-tests/bench/counts.txt}
-allowed=3 # percent
+allowed=3  # percent
+events=100 # for count_marginal
 
 # The C library chooses by the processor how it copies and compares: here always the same way.
 export GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX512F,-AVX2,-AVX,-AVX_Fast_Unaligned_Load,-BMI2,-ERMS,-FSRM,-SSSE3,-SSE4_1,-SSE4_2
@@ -32,10 +35,26 @@ count() { # count PATH: instructions for one event
     echo $((sum / events))
 }
 
-count_commands() (
+instructions_of() { # instructions_of COMMAND...
+    valgrind -q --tool=callgrind --callgrind-out-file="$tmp/out" "$@" >/dev/null
+    sed -n 's/^totals: //p' "$tmp/out"
+}
+
+count_marginal() { # count_marginal NAME COMMAND...: its last argument will be a number of events. The start cancels out.
+    local few many
+    few=$(instructions_of "${@:2}" 1)
+    many=$(instructions_of "${@:2}" $((1 + events)))
+    echo "$1 $(((many - few) / events))"
+}
+
+count_with_redis() (
     redis-server --port 0 --unixsocket "$tmp/redis.sock" --dir "$tmp" --save '' >/dev/null &
     trap 'kill $!; wait' EXIT
     "$B/bench/commands" "$tmp/redis.sock"
+
+    export EVBUS_REDIS_URL=unix://$tmp/redis.sock LD_LIBRARY_PATH=$B
+    for ((i = 0; i <= events; i++)); do printf '"%16384s"\n' "$i"; done | "$B/evbus" pub --lines sample
+    count_marginal tool-text "$B/evbus" history --type sample --limit
 )
 
 count_all() {
@@ -45,7 +64,9 @@ count_all() {
         instructions=$(count "$path")
         echo "$path $instructions"
     done
-    count_commands
+    EVBUS_LIBRARY=$B/libevbus.so LUA_PATH='examples/lua/?.lua;;' \
+        count_marginal lua-floats luajit -joff tests/bench/values/count.lua
+    count_with_redis
     "$B/bench/count" memory
     strip -o "$tmp/stripped" "$B/libevbus.so"
     echo "library-bytes $(wc -c <"$tmp/stripped")"
