@@ -75,9 +75,9 @@ static bool add_commands(struct evb_buf *out, const char *line)
         name += sizeof call - 1;
         evb_buf_text(out, out->length > start ? " and +" : " +");
         const char *rest = add_lower_case(out, name);
-        if (has_subcommands(name) && !strncmp(rest, "', '", 4)) {
+        if (has_subcommands(name) && !strncmp(rest, "','", 3)) {
             evb_buf_char(out, '|');
-            add_lower_case(out, rest + 4);
+            add_lower_case(out, rest + 3);
         }
     }
     return out->length > start;

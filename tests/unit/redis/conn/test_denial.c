@@ -63,7 +63,7 @@ static int line_with(enum evb_script script, const char *text)
 START_TEST(command_is_read_from_the_failing_line)
 {
     char error[300];
-    int line = line_with(EVB_SCRIPT_CONTROL, "redis.call('XGROUP', 'CREATE'");
+    int line = line_with(EVB_SCRIPT_CONTROL, "redis.call('XGROUP','CREATE'");
     if (_i == 0) /* 6.2 */
         snprintf(error, sizeof error,
                  "ERR Error running script (call to f_1): @user_script:%d: @user_script: %d: The "
