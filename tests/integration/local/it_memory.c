@@ -142,7 +142,7 @@ START_TEST(loop_stalled_for_10_seconds)
     expect_count(&gate, 1, SOON);
     int64_t entered = now_us();
     publish_all(0);
-    for (int n = 0; n < suite_scaled(EVENTS); n++)
+    for (int n = 0; n < EVENTS; n++) /* not scaled, because they must use up the reserve */
         evbus_publish(bus, "hold", "\"0123456789012345678901234567890123456789\"");
     flood_from_outside();
     expect_growth("loop stalled", before, OUTBOX_MIB + QUEUE_MIB + RESERVE_MIB);
