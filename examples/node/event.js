@@ -23,24 +23,22 @@ function withTypes(attributes, names) {
   return { ...attributes, ...Object.fromEntries(names.map((name) => [name, fromJson(attributes[name])])) };
 }
 
-/** Stands for JSON data that the program has neither read nor assigned. */
-const UNUSED = Symbol('unused');
-
-/** The key of a function that reads or assigns the data. Unlike a private member, it also works through a Proxy. */
-const USE_DATA = Symbol('use data');
+/** Stands for JSON data that the program has not read. */
+const UNREAD = Symbol('unread');
 
 /**
  * The property `data` for JSON. All events share its functions; with its own, each would be several times as large.
+ * `_readData` is no private member, so that it also works through a Proxy and in a copy of the descriptors.
  * @type {PropertyDescriptor & ThisType<any>}
  */
-const decodedOnUse = {
+const decodedOnRead = {
   enumerable: true,
   configurable: true,
   get() {
-    return this[USE_DATA](UNUSED);
+    return this._readData();
   },
   set(value) {
-    this[USE_DATA](value);
+    Object.defineProperty(this, 'data', { value, enumerable: true, configurable: true, writable: true });
   },
 };
 
@@ -125,9 +123,9 @@ class Event {
     this.#delivery = delivery;
     // An own property, because structuredClone() skips those of the prototype.
     if (bytes && isJson) {
-      this.#data = UNUSED;
-      Object.defineProperty(this, 'data', decodedOnUse);
-      Object.defineProperty(this, USE_DATA, { value: this.#useData.bind(this) });
+      this.#data = UNREAD;
+      Object.defineProperty(this, 'data', decodedOnRead);
+      Object.defineProperty(this, '_readData', { value: this.#readData.bind(this), configurable: true });
     } else {
       /** @type {any} */
       this.data = bytes;
@@ -137,15 +135,14 @@ class Event {
     if (fields.typed) this.#receivedAttributes = { ...this.attributes };
   }
 
-  /**
-   * If the JSON is invalid, each read throws.
-   * @param {unknown} assigned UNUSED for a read
-   */
-  #useData(assigned) {
-    if (assigned !== UNUSED) this.#data = assigned;
-    else if (this.#data === UNUSED)
-      this.#data = fromJson(/** @type {Buffer} */ (this.#receivedBytes).toString());
+  /** If the JSON is invalid, each call throws. */
+  #readData() {
+    if (this.#data === UNREAD) this.#data = fromJson(/** @type {Buffer} */ (this.#receivedBytes).toString());
     return this.#data;
+  }
+
+  #isDataUnused() {
+    return this.#data === UNREAD && Object.getOwnPropertyDescriptor(this, 'data')?.get === decodedOnRead.get;
   }
 
   #checkChanges() {
@@ -155,7 +152,7 @@ class Event {
     }
 
     const { bytes } = this;
-    const mayDiffer = bytes === this.#receivedBytes && this.#data !== UNUSED && this.data !== bytes;
+    const mayDiffer = bytes === this.#receivedBytes && !this.#isDataUnused() && this.data !== bytes;
     if (mayDiffer && !(bytes && this.isJson && matchesJson(this.data, bytes.toString())))
       throw new TypeError('event.data: it was changed; pass the type and the data instead of the event');
     if (this.#hasUnsentAttributes())

@@ -1,7 +1,7 @@
 // data.test.js - JSON data is decoded when it is read, exactly, and only once.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Bus, fromEnvelope } from '../index.js';
+import { Bus, fromEnvelope, toEnvelope } from '../index.js';
 
 const eventOf = (json) => fromEnvelope(`{"type":"order.placed","data":${json}}`);
 
@@ -26,11 +26,16 @@ test('data behaves like a plain property', () => {
   const event = eventOf(json);
   assert.equal(event.data, event.data);
 
+  const bindMethods = (target, key, receiver) => {
+    const member = Reflect.get(target, `${key}`, receiver);
+    return typeof member === 'function' ? member.bind(target) : member;
+  };
   const copies = [
     (one) => ({ ...one }),
     (one) => Object.create(one),
     (one) => Object.defineProperties({}, Object.getOwnPropertyDescriptors(one)),
     (one) => new Proxy(one, {}),
+    (one) => new Proxy(one, { get: bindMethods }),
     (one) => Object.freeze(one),
   ];
   for (const copy of copies) assert.deepEqual(copy(eventOf(json)).data, { id: 7 });
@@ -39,6 +44,23 @@ test('data behaves like a plain property', () => {
     const unread = eventOf(json);
     new Proxy(unread, {}).data = value;
     assert.equal(unread.data, value);
+  }
+
+  Object.create(event).data = 8;
+  assert.throws(() => (Object.freeze(event).data = 8), TypeError);
+  assert.deepEqual(event.data, { id: 7 });
+});
+
+test('unread data that was replaced or removed is refused', () => {
+  const changes = [
+    (event) => (event.data = 8),
+    (event) => Object.defineProperty(event, 'data', { value: 8 }),
+    (event) => delete event.data,
+  ];
+  for (const change of changes) {
+    const event = eventOf('7');
+    change(event);
+    assert.throws(() => toEnvelope(event), /event.data: it was changed/);
   }
 });
 
