@@ -117,11 +117,14 @@ static void expect_jobs(const char *pattern, int mib)
     must_close(worker);
 }
 
+/* has_room() leaves 6 MiB for the uncopied jobs, one step of the loop, and the memory of Lua,
+ * which Redis 8 counts. */
 START_TEST(other_events_do_not_displace_uncopied_jobs)
 {
-    enum { EARLIER = 7, LIVE = 1 };
+    enum { EARLIER = 4, LIVE = 1 };
     publish_mib("job.a", EARLIER);
     create_group(patterns[_i]);
+    ck_assert(has_hold(patterns[_i]));
     publish_mib("job.a", LIVE);
     for (int i = 0; i < 32; i++) {
         publish_mib("other", 1);
