@@ -44,7 +44,7 @@ extern "C" {
 #pragma GCC visibility push(default)
 #endif
 
-#define EVBUS_VERSION_NUMBER 0x001100 /* 0xMMmmpp: major, minor, patch */
+#define EVBUS_VERSION_NUMBER 0x001200 /* 0xMMmmpp: major, minor, patch */
 
 typedef struct evbus evbus;               /* a bus */
 typedef struct evbus_config evbus_config; /* settings for a bus */
@@ -162,7 +162,7 @@ typedef void (*evbus_free_fn)(void *user);
 typedef int (*evbus_password_fn)(char *password, size_t room, void *user);
 
 /* ---- library ---- */
-const char *evbus_version(void);       /* such as "0.17.0" */
+const char *evbus_version(void);       /* such as "0.18.0" */
 int evbus_version_number(void);        /* of the running library; see EVBUS_VERSION_NUMBER */
 int evbus_has(const char *feature);    /* 1 or 0; for example "tls" */
 const char *evbus_strerror(int error); /* such as "invalid argument"; never NULL */

@@ -5,7 +5,7 @@ import "C"
 
 import "encoding/json"
 
-// Version is that of the library, such as "0.17.0".
+// Version is that of the library, such as "0.18.0".
 func Version() string { return C.GoString(C.evbus_version()) }
 
 // read returns what f reads from the bus, or the zero value after Close.

@@ -5,7 +5,7 @@ const { existsSync, readFileSync } = require('node:fs');
 const { join } = require('node:path');
 const koffi = require('koffi');
 
-const oldest = 0x001100;
+const oldest = 0x001200;
 
 // `make npm` adds this file. File tracers, such as Vercel's, recognize a path of this form.
 const carried = join(__dirname, 'libs', 'libevbus.so');

@@ -125,7 +125,7 @@ check 'the carried library is preferred to an installed one' both_say_hello LD_L
 check 'EVBUS_LIBRARY is preferred to it; a missing library is reported' \
     both_fail_with '/no/library cannot be loaded.*Install libevbus' EVBUS_LIBRARY=/no/library
 check 'a library that is too old is reported' \
-    both_fail_with 'is version 0.1.0, which is too old.*Install libevbus 0.17.0 or later' EVBUS_LIBRARY="$impostor"
+    both_fail_with 'is version 0.1.0, which is too old.*Install libevbus 0.18.0 or later' EVBUS_LIBRARY="$impostor"
 check 'the tests of the READMEs pass without Redis' readme_tests_pass
 start_redis
 check 'TLS works, with other copies of hiredis and libevent in the process' reach_redis_with_tls LD_PRELOAD="$impostor"

@@ -6,7 +6,7 @@ import ctypes
 import os
 import sys
 
-_OLDEST = (0, 17, 0)
+_OLDEST = (0, 18, 0)
 
 # build_wheel.py adds one of these files. A checkout has neither.
 _CARRIED = os.path.join(os.path.dirname(__file__), "libs", "libevbus.so")

@@ -1,6 +1,6 @@
 rockspec_format = "3.0"
 package = "evbus"
-version = "0.17.0-1"
+version = "0.18.0-1"
 source = { url = "." }
 description = {
     summary = "LuaJIT bindings for libevbus, an event bus with in-process and Redis delivery",
