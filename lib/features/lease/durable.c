@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/minmax.h"
 #include "local/call.h"
 #include "local/follow_up.h"
 #include "local/shortage.h"
@@ -33,6 +34,10 @@
 
 enum { SAVE_MS = 500, AGAIN_MS = 50 };
 enum { STANDBY_MS = 1000 }; /* a holder does not announce that it has released its lease */
+enum { RETURN_MS = 5000 };  /* the time for a holder to reclaim a lease that Redis may have lost */
+
+static const char AWAITS_HOLDER[] = "Redis may have lost the name's lease, so its holder gets time "
+                                    "to return; stay subscribed to take over otherwise";
 
 enum evb_durable_state {
     EVB_DURABLE_OPEN, /* not asked yet, or the link is down */
@@ -40,6 +45,13 @@ enum evb_durable_state {
     EVB_DURABLE_GRANTED, /* it holds the lease; Redis has no checkpoint yet */
     EVB_DURABLE_HELD,    /* it holds the lease, and Redis has a checkpoint */
     EVB_DURABLE_REFUSED  /* another process holds the lease, or Redis refuses */
+};
+
+/* What a standby knows of the process that holds the name. */
+enum other_holder {
+    HOLDER_NONE,
+    HOLDER_SEEN,
+    HOLDER_AWAITED /* Redis may have lost its lease since then */
 };
 
 struct evb_durable {
@@ -60,6 +72,8 @@ struct evb_durable {
     enum evb_durable_state state;
     int refusal_level; /* at which the last refusal was logged */
     bool inherits;     /* the next call may take another service's checkpoint */
+    enum other_holder other_holder;
+    int64_t return_by_ms; /* monotonic: until then, an awaited holder keeps the name */
 
     struct evb_decision decision; /* good: HELD */
     _Atomic int64_t until_ms;     /* any thread; CLOCK_BOOTTIME: the end of the lease; 0: none */
@@ -239,7 +253,7 @@ static void end_standby(struct evb_durable *durable)
 }
 
 /* The replies of save_checkpoint.lua to the holder, and to any other caller. */
-enum { TAKEN, HELD, OTHER_SERVICE };
+enum { TAKEN, HELD, OTHER_SERVICE, VANISHED };
 enum { OUTCOME, PLACE, EPOCH, POLICY, SKIP, CRASHES };
 enum { OWNER = 1, LEFT_MS, PATTERN };
 
@@ -257,7 +271,9 @@ static void hold(struct evb_durable *durable, const struct evb_reply *reply)
     enter(durable, placed ? EVB_DURABLE_HELD : EVB_DURABLE_GRANTED, NULL);
     evb_timer_within(&durable->timer, lease_ms(durable) / 3);
     if (!placed)
-        evb_replay_note_no_checkpoint(durable->sub, reply->item[PLACE]->text);
+        evb_replay_note_no_checkpoint(durable->sub, reply->item[PLACE]->text,
+                                      durable->other_holder == HOLDER_AWAITED);
+    durable->other_holder = HOLDER_NONE;
     evb_careful_note_lease(durable->sub,
                            reply->count > CRASHES ? reply->item[CRASHES]->integer : 0);
     if (paused && placed)
@@ -327,8 +343,18 @@ static void stand_by(struct evb_durable *durable, const struct evb_reply *reply)
                  "stay subscribed to take over when it ends",
                  reply->item[OWNER]->text, reply->item[LEFT_MS]->text);
     int64_t left_ms = strtoll(reply->item[LEFT_MS]->text, NULL, 10);
+    durable->other_holder = is_mistake ? HOLDER_NONE : HOLDER_SEEN;
     wait_for_name(durable, is_mistake ? EVBUS_LOG_WARNING : EVB_LOG_ROUTINE, why,
                   left_ms < STANDBY_MS ? left_ms + AGAIN_MS : STANDBY_MS);
+}
+
+/* Only the holder has the events that Redis has lost, and knows which of them it has handled. */
+static void await_holder(struct evb_durable *durable)
+{
+    int64_t wait_ms = evb_min(lease_ms(durable), RETURN_MS);
+    durable->other_holder = HOLDER_AWAITED;
+    durable->return_by_ms = evb_clock_mono_ms() + wait_ms;
+    wait_for_name(durable, EVB_LOG_ROUTINE, AWAITS_HOLDER, wait_ms);
 }
 
 /* It would move the checkpoint past the other service's events. */
@@ -377,9 +403,18 @@ static void on_answer(const struct evb_reply *reply, void *user)
         ask(durable, false);
     } else if (twin) {
         refuse_twin(durable, twin);
+    } else if (reply->item[OUTCOME]->integer == VANISHED) {
+        await_holder(durable);
     } else {
         stand_by(durable, reply);
     }
+}
+
+static const char *mode_of(const struct evb_durable *durable, bool leave)
+{
+    if (leave)
+        return evb_careful_has_crashed(durable->sub) ? "abandon" : "leave";
+    return durable->other_holder == HOLDER_SEEN ? "follow" : "stay";
 }
 
 static void ask(struct evb_durable *durable, bool leave)
@@ -392,13 +427,10 @@ static void ask(struct evb_durable *durable, bool leave)
         evb_position_write(handled, place);
     if (leave && place[0])
         evb_successor_save(durable->sub, handled);
-    const char *mode = !leave                                  ? "stay"
-                       : evb_careful_has_crashed(durable->sub) ? "abandon"
-                                                               : "leave";
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, durable->key, evb_redis_key(redis, EVB_KEY_CHECKPOINTS));
     EVB_WORDS(&args.values, durable->owner, place,
-              place[0] ? evb_redis_stream(redis)->facts.epoch : "", mode,
+              place[0] ? evb_redis_stream(redis)->facts.epoch : "", mode_of(durable, leave),
               EVB_NUMBER(lease_ms(durable)),
               EVB_NUMBER(evb_lease_key_ms(evb_redis_stream(redis)->idle_ms)),
               durable->sub->entry->pattern);
@@ -452,6 +484,8 @@ static bool has_predecessor(const struct evb_durable *durable)
 static void look_at(struct evb_durable *durable, bool due)
 {
     char reason[EVB_FAULT_TEXT], why[EVB_FAULT_TEXT + 40];
+    int64_t return_in_ms =
+        durable->other_holder == HOLDER_AWAITED ? durable->return_by_ms - evb_clock_mono_ms() : 0;
     if (atomic_load(&durable->torn) && atomic_load(&durable->sub->state) == EVB_SUB_LIVE &&
         !evb_bus_is_draining(bus_of(durable))) {
         end_term(durable);
@@ -468,6 +502,8 @@ static void look_at(struct evb_durable *durable, bool due)
     } else if (!is_ready(durable) || durable->leaving ||
                (durable->state == EVB_DURABLE_OPEN && has_predecessor(durable))) {
         return;
+    } else if (return_in_ms > 0) {
+        wait_for_name(durable, EVB_LOG_ROUTINE, AWAITS_HOLDER, return_in_ms);
     } else if (durable->state == EVB_DURABLE_OPEN || evb_careful_awaits_save(durable->sub) ||
                (due && (durable->state != EVB_DURABLE_ASKED || durable->asked == 0))) {
         ask(durable, false);
@@ -638,6 +674,12 @@ static int open_durables(struct evbus *bus)
 static void on_link_up(struct evb_partition *part, int64_t away_us)
 {
     (void)away_us;
+    EVB_LIST_EACH(durables_of(part->bus), node) {
+        struct evb_durable *durable = evb_container(node, struct evb_durable, node);
+        if (durable->part == part && durable->other_holder != HOLDER_NONE &&
+            evb_redis_may_have_lost(&part->redis))
+            await_holder(durable);
+    }
     look(part->bus);
 }
 

@@ -370,7 +370,7 @@ static void lead(struct evb_leader *leader, const char *text)
         return;
     bool paused = leader->progress->state == EVB_PROGRESS_PAUSED;
     if (text && !known)
-        evb_replay_note_no_checkpoint(leader->member.sub, text);
+        evb_replay_note_no_checkpoint(leader->member.sub, text, false);
     if (paused && known)
         evb_successor_inherit(leader->member.sub, saved.at);
     evb_progress_resume(leader->progress, known ? &saved : NULL);

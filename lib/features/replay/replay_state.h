@@ -66,13 +66,12 @@ struct evb_replay {
     bool blind;           /* no history to resume from: live events are delivered untracked */
     bool has_sought;      /* it has begun to read the history at least once */
     bool has_read_all;    /* without a checkpoint: it has reached the end of the history once */
-    bool evicted;         /* Redis has evicted the checkpoint, */
-    int64_t evicted_ms;   /* which had reached at least this server time */
     struct {              /* see replay_careful.h */
         int64_t until_ms; /* monotonic: the time limit; 0: the reader waits for nothing */
         int64_t unlogged_crashes;
         bool is_on, awaits_reply;
     } careful;
+    struct evb_gap lost_checkpoint; /* to report at the start, if it has a reason */
     struct {                  /* see replay_late.h */
         int64_t confirmed_ms; /* monotonic: when Redis confirmed the channel; 0: not yet */
         int64_t held_ms;      /* monotonic: when the first live event was kept; 0: none was */

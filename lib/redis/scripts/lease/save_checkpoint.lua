@@ -1,15 +1,17 @@
 -- Saves and reads the checkpoint of a durable subscription, and takes, renews or releases its lease.
 --
 -- KEYS   the subscription's hash, the hash of witness.lua; the history's stream, state and latest
--- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay", "leave" or "abandon", lease (ms), how long the key is
---        listed (ms), the pattern, the caller's bus.name, "inherit" or "", the name of its hold, and "extend" or ""
---        (write_hold.lua)
+-- ARGV   owner, checkpoint or "" (unchanged), its epoch, "stay", "follow", "leave" or "abandon", lease (ms), how long
+--        the key is listed (ms), the pattern, the caller's bus.name, "inherit" or "", the name of its hold, and
+--        "extend" or "" (write_hold.lua)
 -- reply  {1, checkpoint or the result of witness.lua, epoch or "", for a new owner the result of eviction.lua or "",
 --        the id of an event to skip (skip_event.lua) or "", for a new owner after a crash the count of crashes.lua};
 --        or {0, owner, ms left, the recorded pattern or ""} if another owner has the lease;
 --        or {2, the recorded bus.name, "", the recorded pattern} if both differ from the caller's. If the patterns are
---        related, the caller repeats the call with "inherit".
+--        related, the caller repeats the call with "inherit";
+--        or {3, "", "", ""} for "follow" if the name has neither an owner nor a checkpoint.
 --
+-- A standby passes "follow", so that it leaves a name that Redis has lost to the holder.
 -- "abandon" leaves an expired lease behind, so that the next owner counts a crash.
 -- The field `length` includes the `until` that it belongs to, because older processes renew without updating it.
 
@@ -31,6 +33,7 @@ local known = redis.call('HMGET', key, 'owner', 'until', 'length', 'place', 'epo
 if known[8] and known[8] ~= service and known[7] ~= pattern and not inherits then
   return {2, known[8], '', known[7] or ''}
 end
+if ARGV[4] == 'follow' and not (known[1] or known[4]) then return {3, '', '', ''} end
 local left = tonumber(known[2] or '0') - now
 if known[1] and known[1] ~= owner and left > 0 then
   local length, ends = string.match(known[3] or '', '^(%d+) (%d+)$')
