@@ -16,6 +16,7 @@ enum { FIRST_MS = 40 };                /* looked at again after 40, 80, ... 5120
 enum { PASSING_LEVEL = 3 };            /* when Redis will not right now: 320 ms */
 enum { TRIES_MIN = 3, TRY_LEVEL = 4 }; /* of a failing event: after 1.3, 2.6, 5.1, 5.1... s */
 enum { TRIES_MS = 3600000 };           /* the longest outage of a handler that they outlast */
+enum { RECENT_MS = 1280 };             /* another process's success counts for this long */
 enum { PACE_MS = 250 }; /* between two checks of a window that has grown, or of a pause */
 
 static struct evb_claim_sub *sub_of(const struct evb_node *node)
@@ -282,6 +283,13 @@ static void refused(struct evb_claim *claim, const char *error)
         wait(claim, EVB_CLAIM_LEVELS, -1);
 }
 
+/* `left_ms` remain of a finished claim. The duplicate of an old event does not show that the
+ * handler works now. */
+static bool has_just_succeeded(const struct evb_claim_sub *claims, int64_t left_ms)
+{
+    return left_ms <= claims->keep_ms && claims->keep_ms - left_ms < RECENT_MS;
+}
+
 static void taken(struct evb_claim *claim, const struct evb_key_lease_answer *answer)
 {
     switch (answer->result) {
@@ -295,6 +303,7 @@ static void taken(struct evb_claim *claim, const struct evb_key_lease_answer *an
         break;
     case EVB_KEY_LEASE_OVER:
         count_metric(claim->claims, EVB_COUNT_claims_lost);
+        claim->claims->successes += has_just_succeeded(claim->claims, answer->left_ms);
         atomic_fetch_add(&claim->claims->sub->extra->passed, 1);
         evb_prefetch_finish(&claim->claims->asking, 1);
         evb_claim_finish(claim, true);
