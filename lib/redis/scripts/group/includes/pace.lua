@@ -29,9 +29,13 @@ end
 -- The default size shrinks to a quarter of maxmemory while memory is short (fit_memory.lua). Returns the part of that
 -- limit or of maxmemory that is used, whichever is less. A copy costs memory until its originals are trimmed, so the
 -- result is 0 while the events before the position take more than the free memory and a sixteenth of maxmemory.
+--
+-- The copies of several groups cost more than they free, so they leave the last eighth of maxmemory to other writes.
+-- That does not apply to a Redis that evicts keys, because it is always nearly full.
 local function memory_used(position, bytes)
-  local in_use, most = memory_use()
-  if not in_use or measure_all(position)[3] - bytes > math.max(most - in_use, most / 16) then return 0 end
+  local in_use, most, evicts = memory_use()
+  if not in_use or in_use > most * 7 / 8 and not evicts then return 0 end
+  if measure_all(position)[3] - bytes > math.max(most - in_use, most / 16) then return 0 end
   return math.min(in_use / most, bytes / (most / 4))
 end
 
