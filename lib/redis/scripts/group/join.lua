@@ -51,7 +51,7 @@ if refusal then return refusal end
 --@include group/includes/figures.lua
 --@include group/includes/holders.lua
 --@include includes/permitted.lua
---@include group/includes/persist.lua
+--@include includes/persist.lua
 --@include group/includes/downtime.lua
 --@include includes/eviction.lua
 --@include group/includes/purge_mark.lua

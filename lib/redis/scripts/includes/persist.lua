@@ -1,7 +1,7 @@
--- persist(key): a group's key gets no expiry, because Redis would delete its jobs silently after a long downtime or
--- under a volatile-* eviction policy. Only forget.lua and control.lua remove a group.
+-- persist(key): removes the expiry of a key with jobs or dead letters, because Redis would delete them silently after a
+-- long downtime or under a volatile-* eviction policy.
 --
--- An older member may have set an expiry. A user without permission for PERSIST replaces it by DISTANT, ten years.
+-- A user without permission for PERSIST replaces the expiry by DISTANT, ten years.
 --
 --@reads is_permitted
 
