@@ -101,8 +101,8 @@ bool evb_grouped_is_denied(struct evb_grouped *grouped, const struct evb_reply *
 void evb_grouped_beat(struct evb_grouped *grouped, int64_t interval_ms);
 /* Whether a heartbeat can free memory: by continuing a copy, or by removing an abandoned group. */
 bool evb_grouped_may_free_memory(const struct evb_grouped *grouped);
-/* The outbox's question: how many groups does the event's type have, as far as is known? 1 where
- * there may be some. */
+/* The outbox's question: how many groups does the event's type have, as far as is known?
+ * EVB_GROUPS_UNKNOWN where there may be some. */
 size_t evb_grouped_count(const struct evb_item *item, void *grouped);
 /* Adds a key of a group. `kind` is "group" (its stream), "line", "feed" or "retry"; its channel is
  * `prefix` followed by `type`. Any thread. */

@@ -114,8 +114,9 @@ static void put(struct evb_groups *all, uint64_t print, int64_t value)
 /* If a follow-up may be lost and cannot be resent, only running the job again restores it. */
 static bool may_skip(const struct evb_groups *all, const struct evb_finished_job *job)
 {
-    return !(job->print & HAS_FOLLOW_UPS) ||
-           job->began_ms > all->bus->account.forgotten_ms + EVB_CLOCK_ROUGH_MS;
+    const struct evb_account *account = &all->bus->account;
+    int64_t lost_ms = evb_max(account->forgotten_ms, job->has_unstored ? account->stranded_ms : 0);
+    return !(job->print & HAS_FOLLOW_UPS) || job->began_ms > lost_ms + EVB_CLOCK_ROUGH_MS;
 }
 
 /* ---- the ring ---- */
@@ -162,6 +163,11 @@ static bool has_published(const struct evb_input *input)
     return input && atomic_load_explicit(&input->run.events, memory_order_relaxed) > 0;
 }
 
+static bool has_published_unstored(const struct evb_input *input)
+{
+    return input && atomic_load_explicit(&input->run.has_unstored, memory_order_relaxed);
+}
+
 /* A binding's call cannot be attributed to a job, so it counts for all that are running. */
 void evb_finished_note(struct evb_hold *hold)
 {
@@ -173,8 +179,11 @@ void evb_finished_note(struct evb_hold *hold)
         return;
     }
 
-    bool has_follow_ups = has_published(input) || has_published(atomic_load(&input->batch));
-    struct evb_finished_job job = {hold->print | has_follow_ups, began_us / 1000};
+    const struct evb_input *batch = atomic_load(&input->batch);
+    bool has_follow_ups = has_published(input) || has_published(batch);
+    bool has_unstored = has_published_unstored(input) || has_published_unstored(batch) ||
+                        !evb_redis_has_history(all->redis);
+    struct evb_finished_job job = {hold->print | has_follow_ups, began_us / 1000, has_unstored};
     remember(all, job);
     if (hold->is_listed && all->finished.state == EVB_FINISHED_LISTED && may_skip(all, &job))
         put(all, hold->print, 0);

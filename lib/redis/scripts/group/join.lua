@@ -11,7 +11,8 @@
 --        the epoch of the one in which it last saw the group or "", the position after which a new group starts
 --        or "", the position of the subscribe call if it is later or "", the retention_used() from which a copy is
 --        urgent (pace.lua), the limits of age, events and bytes, the channel prefix, "wait" if another call of
---        the bus is copying or "", and for a pattern group its key option
+--        the bus is copying or "", a pattern group's key option or "", and after a restart or failover the position at
+--        which it last saw the group
 -- reply  {1: the group was registered, 1: the stream had no group, the last entry that was delivered, the newest
 --        entry, the entry that the member knows of if Redis has lost it or "0-0", waiting, in flight, retrying,
 --        pending, age (figures.lua), 1: the group is paused, the result of continue_backfill(), the time of the
@@ -28,7 +29,7 @@
 local registry, stream, bell = KEYS[1], KEYS[2], KEYS[3]
 local channel, name, lifetime, publishers, bell_ttl, member = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5], ARGV[6]
 local known_entry, line, has_history = ARGV[7], ARGV[8] == 'pattern' and KEYS[4] or nil, ARGV[10]
-local known_epoch, start = ARGV[10] ~= '' and ARGV[10], ARGV[11] ~= '' and ARGV[11]
+local known_epoch, start, last_seen = ARGV[10] ~= '' and ARGV[10], ARGV[11] ~= '' and ARGV[11], ARGV[20]
 
 -- The second list is what publishers need to reach the group.
 --@include includes/acl.lua
@@ -103,7 +104,7 @@ local function newest_after(id)
 end
 
 local is_copying = has_history and copy
-local is_full = (is_copying or start) and is_oom(redis.pcall('HSETNX', registry, '', '1'))
+local is_full = (is_copying or start or last_seen) and is_oom(redis.pcall('HSETNX', registry, '', '1'))
 allow_oom(registry)
 discount_downtime(registry, tonumber(bell_ttl))
 local existed, copied, gap, used, uncopied, guard = register(), 0, nil, nil, nil, nil

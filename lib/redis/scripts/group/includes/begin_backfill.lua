@@ -1,8 +1,8 @@
 -- begin_backfill(): the part of join.lua that plans the copy (backfill.lua) for a group that was missing.
 --
---@reads channel, group, history, is_after, key_option, known_epoch, last, latest, listed_groups, locate, matches
---@reads missed, name, now, number_of, prefix, registry, retention, start, state, subscribed, time_of, type_matches
---@reads whole
+--@reads channel, ended_field, group, history, is_after, key_option, known_epoch, last, last_seen, latest
+--@reads listed_groups, locate, matches, missed, name, now, prefix, registry, retention, start, state, subscribed
+--@reads time_of, type_matches, whole
 --@assigns gap, guard
 
 -- A deleted group of the same name may still be listed.
@@ -25,10 +25,18 @@ local function plan_copy(from, to, pace)
   unlist()
 end
 
+-- A deletion has discarded the jobs on purpose.
+local function is_rolled_back()
+  local ended = last_seen and redis.call('HGET', registry, ended_field(name, channel))
+  return last_seen and not (ended and tonumber(ended) >= time_of(last_seen))
+end
+
 local function begin_backfill()
   local is_refill = known_epoch and redis.call('HGET', state, 'epoch') ~= known_epoch
-  if not last or not (is_refill or start) or group and redis.call('HGET', group.state, 'at') then return end
+  if not last or group and redis.call('HGET', group.state, 'at') then return end
   if is_refill then return plan_copy('0-0', last, '') end
+  if is_rolled_back() then return plan_copy(locate(last_seen), last, '') end
+  if not start then return end
   local from = locate(start)
   if latest then
     --@include group/includes/look_back.lua
@@ -37,8 +45,9 @@ local function begin_backfill()
     earlier = earlier and locate(earlier)
     -- A history may be shorter than an hour, so only a job that was trimmed before its time shows a loss.
     local is_stored = earlier and is_after(newest, earlier)
+    if is_stored and gap ~= reported and begins_with_job() then guard = guard or 'trimmed' end
     if is_stored or earlier and now - time_of(newest) >= (tonumber(retention[1]) or math.huge) then gap = reported end
-    if is_stored then return plan_copy(earlier, newest, ' paced first ' .. whole(number_of(from))) end
+    if is_stored then return plan_copy(earlier, newest, ' paced first 0') end
   end
   if subscribed and start == '0-0' then locate(subscribed) end -- from=all has a gap only from the subscribe call on
   plan_copy(from, last, subscribed and ' paced' or '')

@@ -3,14 +3,14 @@
 --
 -- look_back(subscribed): `subscribed` is the position of the subscribe call. Returns the positions between which the
 -- earlier jobs were stored, or nothing if there is none. Retention may have removed them.
--- guard: "removed" or "pattern" if that leaves jobs out.
+-- guard: "removed" or "pattern" if that leaves jobs out. begin_backfill.lua sets "trimmed" if retention probably has.
 --
 --@reads channel, group, history, is_after, last, latest, matches, name, now, prefix, registry, state, time_of
 --@reads type_matches, whole
 --@assigns guard
 
 local LOOK_BACK_MS = 3600000
-local SEARCH_BYTES, INDEX_PAGES = 262144, 8 -- a process can create thousands of groups at once
+local SEARCH_BYTES, INDEX_PAGES, OLDEST_EVENTS = 262144, 8, 16 -- a process can create thousands of groups at once
 local own_pattern = string.sub(channel, #prefix + 1)
 
 local function is_job(of) return of == channel or group and matches(prefix, own_pattern, of) end
@@ -85,6 +85,18 @@ local function has_job(from, to)
     if #entries < page then return false end
   end
   return true
+end
+
+-- If a job is among the oldest stored events, retention has probably removed earlier ones.
+local function begins_with_job()
+  local from, room = '-', SEARCH_BYTES
+  for _ = 1, OLDEST_EVENTS do
+    local entry = room > 0 and redis.call('XRANGE', history, from, '+', 'COUNT', 1)[1]
+    if not entry then return false end
+    if is_job(entry[2][HISTORY.channel] or '') then return true end
+    from, room = '(' .. entry[1], room - #(entry[2][HISTORY.event] or '')
+  end
+  return false
 end
 
 local function look_back(subscribed)
