@@ -72,12 +72,12 @@ struct evb_replay {
         bool is_on, awaits_reply;
     } careful;
     struct evb_gap lost_checkpoint; /* to report at the start, if it has a reason */
-    struct {                  /* see replay_late.h */
-        int64_t confirmed_ms; /* monotonic: when Redis confirmed the channel; 0: not yet */
-        int64_t held_ms;      /* monotonic: when the first live event was kept; 0: none was */
-        bool has_begun;       /* a subscription starts late at most once */
-        bool is_starting;     /* it has neither read an event nor joined the live ones */
-        bool is_awaited;      /* by evbus_sub_wait(); written under the subscription's lock */
+    struct {                        /* see replay_late.h */
+        int64_t confirmed_ms;       /* monotonic: when Redis confirmed the channel; 0: not yet */
+        int64_t held_ms;            /* monotonic: when the first live event was kept; 0: none was */
+        bool has_begun;             /* a subscription starts late at most once */
+        bool is_starting;           /* it has neither read an event nor joined the live ones */
+        bool is_awaited;            /* by evbus_sub_wait(); written under the subscription's lock */
     } late;
     struct evb_replay_start start;
     struct {                            /* see replay_successor.h */
