@@ -113,9 +113,16 @@ def was_overtaken(run: Run, call: Call, calls: list[Call]) -> bool:
         and overlaps(jumps(run), call.begin - RECLAIM_SECONDS, other.begin) for other in calls)
 
 
+def may_be_stale(run: Run, call: Call) -> bool:
+    """A member that was stopped in a rollback begins the old master's jobs late. The new one does not count them."""
+    return any(first <= call.begin <= last + SEND_SECONDS and overlaps(rollback_spans(run), first, last)
+               for first, last in call.process.stalls)
+
+
 def attempts_are_counted(run: Run) -> Iterator[Finding]:
     """Each delivery counts as one attempt, a clean restart adds none, and a job gets exactly its retries."""
-    for team, event, calls in histories(run):
+    for team, event, all_calls in histories(run):
+        calls = [call for call in all_calls if not may_be_stale(run, call)]
         allowed, problem = int(team[0].options["retries"]) + 1, ""
         in_turn = [call for call in calls if not was_overtaken(run, call, calls)]
         for previous, call in zip([None, *in_turn], in_turn):
