@@ -10,6 +10,7 @@ from contextlib import ExitStack, contextmanager
 from fleet import Fleet
 from history import History
 from logs import CONFLICT_WARNINGS
+from newcomers import Newcomers
 from plan import CONSUMERS, PAID, PATTERN, SHARED, SHARERS, Fault
 from proxy import Proxy
 from rules_honesty import warning_ticks
@@ -28,6 +29,7 @@ class Injector:
     def __init__(self, fleet: Fleet, history: History) -> None:
         self.fleet, self.history = fleet, history
         self.topology, self.journal = history.topology, history.journal
+        self.newcomers = Newcomers(fleet)
 
     def sleep(self, seconds: float) -> None:
         deadline = time.monotonic() + seconds
@@ -273,10 +275,17 @@ class Injector:
                        "lose-data": self.lose_data}
             with actions[fault.kind](fault, shard):
                 begin_extras()
+            for extra in fault.extras:
+                if extra.kind == "newcomers":
+                    self.newcomers.come_back(holder_survives=extra.how == "stop")
             self.topology.await_agreement()
             self.journal.write("repaired")
             if any(extra.kind == "stop" for extra in fault.extras):
                 self.sleep(0.7)  # The other processes reconnect first.
+
+    def admit_newcomers(self, fault: Fault) -> None:
+        if any(extra.kind == "newcomers" for extra in fault.extras):
+            self.newcomers.arrive()
 
     # Each of the following yields at the moment for the faults of processes.
 
@@ -344,6 +353,7 @@ class Injector:
             with server.pausing_writes():
                 kept = self.history.newest(server, "0")
                 server.call("SAVE")
+        self.admit_newcomers(fault)
         self.sleep(fault.lag)
         self.history.record_trimming()
         self.journal.write("kept", "0", kept)
@@ -352,6 +362,7 @@ class Injector:
         self.journal.write("silent")
         self.sleep(fault.seconds)
         yield
+        self.journal.write("replacing")
         server.start_without_log(keeps_snapshot=fault.how == "snapshot")
         self.journal.write("replaced", "kill")
 
@@ -411,6 +422,7 @@ class Injector:
             self.fleet.start(restored.target)
         if "leader-change" in extras:
             self.change_leader()
+        self.admit_newcomers(fault)
         self.sleep(fault.lag * 0.7)
         yield
         self.sleep(fault.lag * 0.3)
@@ -460,6 +472,7 @@ class Injector:
                 old.suspend()
             self.journal.write("silent")
             self.sleep(fault.seconds)
+        self.journal.write("replacing")
         self.topology.promote(shard)
         if not isinstance(self.topology, Proxy):  # which announces nothing
             self.journal.write("promoted")

@@ -106,6 +106,7 @@ class Event:
     delay: float
     size: int  # of its data
     local_only: bool
+    unstored: bool  # it is kept out of the history
     result: int | None = None  # of the publish call
     failure: str = ""  # its error message
     returned: float = inf
@@ -156,7 +157,7 @@ class Subscription:
     created: float
     action: str
     confirmed: float = inf
-    refused: bool = False
+    first_refused: float = inf
     unsubscribed: float = inf
     dropped: int | None = None
     peak: int = 0
@@ -173,6 +174,10 @@ class Subscription:
         if self.kind not in ("durable", "leader") or self.is_queue and self.options.get("ack") != "explicit":
             return 0
         return float(self.options.get("retries", "inf").replace("forever", "inf"))
+
+    @property
+    def refused(self) -> bool:
+        return self.first_refused < inf
 
     def matches(self, event: Event) -> bool:
         return is_match(event.type, self.pattern)
@@ -244,6 +249,7 @@ class Failover:
     emptied: bool = False  # it lost the writes from before the cut too
     inspected: float = inf  # the journal may lack the positions that the old master assigned from then on
     silent: float = inf  # the old master was killed or stopped
+    replacing: float = inf  # until then, no process could reach the new master
     promoted: float = inf
     end: float = inf  # the old master could no longer accept events
     unobserved: bool = False  # the old master ran again, and stepped down before the test could read its history
@@ -405,6 +411,9 @@ class JournalReader(Reader):
             self.add_position(event_id, position)
             self.run.failovers[-1].stale.append(self.run.events[event_id])
 
+    def on_replacing(self) -> None:
+        self.run.failovers[-1].replacing = self.at
+
     def on_promoted(self) -> None:
         self.run.failovers[-1].promoted = self.at
 
@@ -497,7 +506,7 @@ class ProcessReader(Reader):
         self.process.subs[name].confirmed = self.at
 
     def on_refused(self, name: str) -> None:
-        self.process.subs[name].refused = True
+        self.process.subs[name].first_refused = self.at
 
     def on_unsubscribed(self, name: str) -> None:
         self.process.subs[name].unsubscribed = self.at
@@ -535,8 +544,9 @@ class ProcessReader(Reader):
 
     def on_publish(self, event_id: str, kind: str, event_type: str, key: str, thread: str, delay_ms: str,
                    size: str = "0") -> None:
-        self.run.events[event_id] = Event(event_id, self.process, self.at, kind.removeprefix("local-"), event_type,
-                                          key, thread, int(delay_ms) / 1000, int(size), kind.startswith("local-"))
+        self.run.events[event_id] = Event(
+            event_id, self.process, self.at, kind.removeprefix("local-").removeprefix("unstored-"), event_type, key,
+            thread, int(delay_ms) / 1000, int(size), kind.startswith("local-"), kind.startswith("unstored-"))
 
     def on_published(self, event_id: str, result: str) -> None:
         self.run.events[event_id].result, self.run.events[event_id].returned = int(result), self.at

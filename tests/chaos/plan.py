@@ -12,14 +12,18 @@ PAID, SENT, RELAYED, DUE, QUERY = "order.paid", "order.sent", "order.relayed", "
 RETRIED, TIMED, OPERATED, LIMITED, OFFERED = "mail.send", "page.render", "row.import", "file.scan", "bill.issue"
 QUOTE, SHARED, RARE, COMMON, BULK = "quote.get", "image.resize", "alarm.raised", "meter.read", "stock.counted"
 SMALL_PRINT, LARGE_PRINT, PAGE = "card.ordered", "poster.ordered", "sheet.printed"
+# With sharding, these share a partition.
+BILLED, LOGGED, LISTED, REVIEWED = "ticket.billed", "ticket.logged", "ticket.listed", "ticket.reviewed"
 # The types of each chain's stages, by the kind of its subscriptions.
 CHAINS = {kind: [f"chain.{kind}.{stage}" for stage in (1, 2, 3)] for kind in ("group", "claim", "durable", "leader")}
 TYPES = (PAID, SENT, RELAYED, DUE, QUERY, RETRIED, TIMED, OPERATED, LIMITED, OFFERED, QUOTE, SHARED, RARE, COMMON,
-         BULK, SMALL_PRINT, LARGE_PRINT, PAGE, *(event_type for stages in CHAINS.values() for event_type in stages))
+         BULK, SMALL_PRINT, LARGE_PRINT, PAGE, BILLED, LOGGED, LISTED, REVIEWED,
+         *(event_type for stages in CHAINS.values() for event_type in stages))
 PATTERN, RARE_PATTERN, FORBIDDEN_PATTERN = "order.*", "alarm.*", "secret.*"
 JOB_PATTERNS = {RETRIED: "mail.*", OPERATED: "row.*", LIMITED: "file.*"}
 PUBLISHERS, CONSUMERS = ("p1", "p2", "p3"), ("c1", "c2", "c3")
 SHARERS, PRINTER = ("s1", "s2"), "l1"
+HOLDER, BILLER, MEMBER = "n1", "n2", "n3"
 ALL_STARTS = 99
 FAULT_SECONDS = 8
 LONG_OUTAGE_SECONDS, LONG_LAG_SECONDS, FAILING_SECONDS = 65, 5, 3.5
@@ -204,6 +208,8 @@ class Planner:
             for how in "snapshot", "empty":
                 if self.draws(f"{how}-restart", 0.8):
                     self.add_lossy_restart(faults, how)
+        if self.draws("newcomers", 0.8):
+            self.add_newcomers(faults)
         # One partition could not hold these events. They come last, because they displace the failover window.
         if self.topology != "cluster" and self.draws("full-outbox", 0.5):
             faults.append(Fault(outage, BULK, 1, extras=[Fault("flood", "b1", how=OUTBOX_FLOOD)]))
@@ -218,6 +224,15 @@ class Planner:
             is_slow = any(role.link for role in self.roles.values())
             fault.extras.append(Fault("calm", seconds=SLOW_RESENDING_SECONDS if is_slow else RESENDING_SECONDS))
         faults.insert(self.random.randint(1, len(faults)), fault)
+
+    def add_newcomers(self, faults: list[Fault]) -> None:
+        """Roles of their own, because the fault stops them in turn. No later fault may lose data."""
+        for name in HOLDER, BILLER, MEMBER:
+            self.roles[name] = Role({})
+        self.subscribe([BILLER], "billing", BILLED, "group=billing", 0, "unstored")
+        kind, how = ("lose-data", "snapshot") if self.topology == "single" else ("failover", "kill")
+        extras = [Fault("newcomers", how=self.pick("stop", "stop", "kill")), Fault("calm", seconds=RESENDING_SECONDS)]
+        faults.append(Fault(kind, BILLED, 0.3, how, extras=extras))
 
     def add_consumer_faults(self, faults: list[Fault]) -> None:
         self.draws("failing", 1)

@@ -6,8 +6,9 @@
  *   subscribe NAME PATTERN DELAY_MS ACTION QUEUE OPTIONS...
  *                 ACTION: none, relay (publish RELAY_TYPE), reply, flaky (fail some events),
  *                 job (fail some with reasons), hang (exceed timeout=), count (only log the id),
- *                 share (obey "slow"), recover (fail the first attempts at some events),
+ *                 share and wait (obey "slow"), recover (fail the first attempts at some events),
  *                 forwardN (publish N follow-ups, whose type ends in the next digit),
+ *                 unstored (publish one that is kept out of the history),
  *                 print (publish three small pages, and fail if a call does), print-large (the same
  *                 with four large pages for this process only),
  *                 letter (log the event that a dead letter stands for), or
@@ -33,7 +34,7 @@
  *   probe         each flow of events or requests publishes once
  *   figures       logs the metrics of groups
  *   groups        logs the figures of all groups in Redis
- *   slow MS       handlers with the action share take this long, including those that run
+ *   slow MS       handlers with the action share or wait take this long, including those that run
  *   unreliable    steps fail for the first events as the action recover does
  *   fail, recover durable subscriptions and leaders that can retry fail every event, or no longer
  *   hurry         handlers no longer sleep, jobs succeed, and operators resume for good
@@ -55,6 +56,7 @@
 #define RELAY_TYPE "order.relayed"
 #define QUERY_TYPE "query.price"
 #define PAGE_TYPE  "sheet.printed"
+#define LOG_TYPE   "ticket.logged"
 
 enum { MAX_SUBS = 40, MAX_FLOWS = 16, KEYS = 5, TICK_MS = 100, CLOSE_MS = 40000 };
 enum { POISON_EVERY = 101, FLAKY_EVERY = 13, CANCEL_EVERY = 4, MOST_FAILURES = 4 };
@@ -250,7 +252,8 @@ static int follow_up(const struct subscription *s, const evbus_event *input, con
 {
     evbus_event *event = new_event(type, size);
     require(!s->explicit || evbus_event_set_cause(event, input) == 0, "setting the cause");
-    record_publish(event, flags & EVBUS_LOCAL_ONLY ? "local-follow-up" : "follow-up", 0);
+    const char *kind = flags & EVBUS_NO_HISTORY ? "unstored-follow-up" : "follow-up";
+    record_publish(event, flags & EVBUS_LOCAL_ONLY ? "local-follow-up" : kind, 0);
     record("follows %s %s %s", s->name, evbus_event_id(input), evbus_event_id(event));
     int result = evbus_publish_event(bus, event, flags);
     record_result(event, result);
@@ -620,7 +623,9 @@ static int on_event(evbus_sub *sub, evbus_event *event, void *user)
         forward(s, event);
     else if (!strncmp(s->action, "print", strlen("print")))
         result = print_pages(s, event);
-    else if (!strcmp(s->action, "share"))
+    else if (!strcmp(s->action, "unstored"))
+        follow_up(s, event, LOG_TYPE, ITEM_BYTES, EVBUS_NO_HISTORY);
+    else if (!strcmp(s->action, "share") || !strcmp(s->action, "wait"))
         work_slowly();
     else if (!strcmp(s->action, "reply"))
         reply_to(event);

@@ -59,10 +59,7 @@ def local_delivery(run: Run) -> Iterator[Finding]:
     """A local subscriber receives each accepted event, whatever the state of Redis."""
     for sub in unshared(run):
         for event in missed_events(run, sub):
-            # In 0.16.0, a stalled subscription reads the history, which may have lost the event.
-            diverted = sub.process.released and "size" in sub.options and (
-                rollbacks(run, event) or was_trimmed(run, event))
-            if is_local(sub, event) and not may_drop(sub) and not diverted:
+            if is_local(sub, event) and not may_drop(sub):
                 yield Finding(f"{sub} missed {event.id}", [sub.process], event)
 
 
@@ -187,7 +184,7 @@ def accepted_is_kept(run: Run) -> Iterator[Finding]:
         return
     for event in run.events.values():
         publisher = event.publisher
-        if event.kind == "request" or event.cancelling or event.at + event.delay > run.snapshot:
+        if event.kind == "request" or event.unstored or event.cancelling or event.at + event.delay > run.snapshot:
             continue
         # The failover window ends with the process.
         closed = publisher.closed < run.snapshot and not overlaps(undone_spans(run), event.at, publisher.closed)
@@ -272,6 +269,14 @@ def may_abandon_recovery(process: Process, gap: Gap) -> bool:
     return process.closing <= gap.at and any(process.connected < at < gap.at for at in process.mode_changes)
 
 
+def may_be_flushed(run: Run, process: Process, gap: Gap) -> bool:
+    """An empty restart removes everything, and a rollback the groups and names that are newer than its data."""
+    births = [min(sub.created for sub in team) for team in teams(run, "group", "durable")
+              if any(sub.process is process and sub.pattern == gap.pattern for sub in team)]
+    return any(failover.cut < gap.at and (failover.emptied or any(failover.cut < at < failover.end for at in births))
+               for failover in run.failovers)
+
+
 def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
     """A gap names something that happened."""
     first_outage = min((begin for begin, _ in run.outages), default=inf)
@@ -280,7 +285,7 @@ def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
         for gap in process.gaps:
             # "outage" also covers the time before the first connection.
             possible = {"trimmed": any(run.trims.values()), "rolled-back": first_outage < gap.at, "outage": True,
-                        "flushed": any(failover.emptied and failover.cut < gap.at for failover in run.failovers),
+                        "flushed": may_be_flushed(run, process, gap),
                         "dropped": has_small_outbox or may_repeat_refusal(run, gap),
                         "limit": may_abandon_recovery(process, gap),
                         "unkept": gap.pattern is not None and process.first_absence <= gap.at}

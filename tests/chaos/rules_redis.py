@@ -11,7 +11,8 @@ HEARTBEAT_COMMANDS = 40  # of one process in one partition, including those in s
 UNTRIMMED_EVENTS, UNTRIMMED_BYTES = 100, 4096  # one node of a stream
 CALL_EVENTS = 256  # a history with coalesced events is trimmed in whole calls of append.lua
 # From lib/redis/scripts/DATA.md, without the prefix and the hash tag.
-PERMANENT_KEYS = r"group:\{\}|(group|feed|line):\{\}:.*|later:\{\}.*|history:\{\}:(partitions|checkpoints)"
+PERMANENT_KEYS = (r"group:\{\}|(group|feed|line):\{\}:.*|later:\{\}.*|dead:\{\}(:letters|:order|:state)?|"
+                  r"history:\{\}:(partitions|checkpoints)")
 BACKLOG_KEYS = r"(group|retry|line):\{\}:.*|later:\{\}(:order|:taken)?"
 
 

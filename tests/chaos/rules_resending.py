@@ -10,7 +10,7 @@ from functools import lru_cache
 from itertools import pairwise
 from math import inf
 
-from facts import CLOCK_TOLERANCE, WINDOW_MARGIN, Finding, is_mixed, members, overlaps, teams, window_of
+from facts import CLOCK_TOLERANCE, WINDOW_MARGIN, Finding, members, overlaps, teams, window_of
 from logs import STALL_SECONDS, Call, Event, Failover, Process, Run, Span, Subscription
 from rules_shared import repeated_calls
 
@@ -77,6 +77,8 @@ def is_listed(run: Run, finished: Call, member: Process, failover: Failover) -> 
         return False
     if finished.follow_ups and listed - finished.begin > window_of(worker) - WINDOW_MARGIN:
         return False
+    if any(follow_up.unstored for follow_up in finished.follow_ups):
+        return False
     # A job that was in flight at a stalled worker is taken over.
     if any(first <= finished.end and failover.inspected <= last for first, last in worker.stalls + worker.disputes):
         return False
@@ -108,8 +110,7 @@ def must_skip(run: Run, team: list[Subscription], finished: Call, call: Call) ->
                      worker, failover)]
     if not failovers or event.kind == "request" or min(worker.closing, worker.ended) < call.begin:
         return False
-    if is_mixed(run, worker, call.process, event.publisher) or \
-            any(each.settings.get("failover.window") == "0" for each in (worker, call.process)):
+    if any(each.settings.get("failover.window") == "0" for each in (worker, call.process)):
         return False
     return all(resent_at(run, event, failover) < call.begin and is_listed(run, finished, call.process, failover)
                and not is_overtaken(run, team, call, failover) for failover in failovers)

@@ -104,7 +104,7 @@ def partial_is_true(run: Run) -> Iterator[Finding]:
                     event.missed_redis and (event.id in run.stored or not could_fill) or \
                     named and all(any(call.sub is sub for call in event.calls) for sub in named):
                 yield Finding(f"{event.id} failed with: {event.failure}", [publisher], event)
-            elif named and not publisher.released and not may_lack_reserve(waits, event):  # 0.16.0 has no reserve.
+            elif named and not may_lack_reserve(waits, event):
                 yield Finding(f"{event.id} failed although the reserve had room: {event.failure}", [publisher], event)
 
 

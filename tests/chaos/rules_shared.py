@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from functools import lru_cache
 from math import inf
 
-from facts import (CLOCK_TOLERANCE, Finding, calls_of, is_loss_excused, is_mixed, is_owed, jumps, may_be_lost,
-                   members, ordered_groups, overlaps, rollback_spans, rollbacks, stalls_of, survived, teams,
-                   troubles_of, undone_spans, window_of)
+from facts import (CLOCK_TOLERANCE, Finding, calls_of, is_loss_excused, is_owed, jumps, may_be_lost, members,
+                   ordered_groups, overlaps, rollback_spans, rollbacks, stalls_of, survived, teams, troubles_of,
+                   undone_spans, window_of)
 from logs import Call, Event, Process, Run, Span, Subscription
 
 CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
@@ -178,8 +178,7 @@ def is_handed_over(run: Run, team: list[Subscription], previous: Call, call: Cal
     The holder saves one number for each publisher, which cannot pass an unfinished event.
     """
     holder, event = previous.process, previous.event
-    if not rollbacks(run, event) or overlaps(undone_spans(run), holder.closing, call.begin) or \
-            is_mixed(run, *members(team)):
+    if not rollbacks(run, event) or overlaps(undone_spans(run), holder.closing, call.begin):
         return False
     if any(other.process is not call.process for other in calls_of(team) if holder.closed < other.begin < call.begin):
         return False

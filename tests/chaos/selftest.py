@@ -163,6 +163,9 @@ TAKEN_OVER = HUNG + attempt("w.2", 5.7, 2, "abandon") + attempt("w.1", 7.5, 3, "
     [f"-w.2 {tenth / 10} tick" for tenth in range(59, 76)]
 OUT_OF_TURN = JOB + ["journal 5.8 outage", "journal 6.2 repaired"] + attempt("w.2", 6, 2, "succeed") + \
     attempt("w.1", 6.007, 1, "succeed")
+# w.2 is stopped with the old master's attempt 2, and begins it after the new master's attempt 2.
+STALE = FAILED_ONCE + [f"-w.2 {tenth / 10} tick" for tenth in range(71, 100)] + attempt("w.1", 8.8, 2, "fail") + \
+    attempt("w.2", 10, 2, "fail") + letter(2, "fail p.1:3 in attempt 2") + ["journal 6 outage", "journal 8 repaired"]
 BACKLOG = HUNG + publish(4, 4.5)
 LATE_RETRY = attempt("w.2", 9, 2, "succeed")
 PAUSED = JOBS + operate(4, "pause") + publish(3, 5, "job") + operate(8, "resume")
@@ -199,6 +202,9 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("closing returns a job", ABANDONED + closed("w.1", 5.2) + attempt("w.2", 5.5, 1, "succeed"), ""),
     ("an uncounted timeout", ABANDONED + closed("w.1", 7) + attempt("w.2", 5.7, 1, "succeed"), "attempts-are-counted"),
     ("a retry too many", FAILED_TWICE + attempt("w.1", 9, 3, "succeed"), "attempts-are-counted"),
+    ("a stopped member begins a rolled-back attempt", STALE + ["journal 6 cut", "journal 7.5 silent",
+                                                               "journal 7.6 replaced kill"], ""),
+    ("there was no rollback", STALE, "attempts-are-counted"),
     ("a retry too few", FAILED_ONCE + letter(1, "fail p.1:3 in attempt 1"), "attempts-are-counted"),
     ("a reason", FAILED_TWICE + letter(2, "fail p.1:3 in attempt 2"), ""),
     ("an old reason", FAILED_TWICE + letter(2, "fail p.1:3 in attempt 1"), "letters-tell-why"),
@@ -556,6 +562,13 @@ SKIPPED_INPUT = [line.replace("partition k1 1", "partition k1 0").replace("store
 # c.1 closes before it has seen a new event, so its checkpoint is behind the resent p.1:2.
 HANDED_OVER = ROLLBACK + ["-stored p.1:2", "journal 17.1 stored p.1:2 5000-2", *call("d.1", 9, "durable", 2)]
 UNFINISHED = ["-durable p.1:1", *call("d.1", 8, "durable", 1), "-publish p.1:1", "p.1 2 publish p.1:1 event t.a 0 7 0"]
+# The name r is newer than the snapshot. w.1 holds it until Redis restarts, and w.2 stands by.
+NEW_NAME = ["journal 0 partition r 0", "journal 0 start w.1 current", "journal 0 start w.2 current",
+            *restart("snapshot", "3000-2"), "journal 5.3 replacing", "w.1 5.01 subscribe r r 0 none - durable=r",
+            "w.1 5.02 confirmed r", "w.2 5.03 subscribe r r 0 none - durable=r", "w.2 5.04 refused r"]
+LOST_CHECKPOINT = gap(0, 11, "flushed", at=11, pattern="r").replace("c.1", "w.2", 1)
+UNSTORED = [line.replace(" follow-up f ", " unstored-follow-up f ") for line in FOLLOWED if "unreplicated" not in line]
+MAILED = [*subscribe("w.2", "mail", "group=mail", "f"), "w.2 12 begin mail w.1:1 f - - 1", "w.2 12.1 end mail w.1:1 0"]
 RESENDING_CASES: list[tuple[str, list[str], str]] = [
     ("a resent job is skipped", RESENT + restart("snapshot", "3000-2") + connects("w.1", 7), ""),
     ("it runs again", REPEATED, "finished-stays-finished"),
@@ -571,9 +584,18 @@ RESENDING_CASES: list[tuple[str, list[str], str]] = [
      "finished-stays-finished"),
     ("another fault precedes the list", REPEATED + ["journal 7.1 outage", "journal 8 repaired"], ""),
     ("its worker has no window", REPEATED + ["w.1 0 setting failover.window 0"], ""),
-    ("its worker is of the release", REPEATED + ["-start w.1", "journal 0 start w.1 released"], ""),
+    ("its worker is of the release", REPEATED + ["-start w.1", "journal 0 start w.1 released"],
+     "finished-stays-finished"),
     ("its follow-up is in the window", FOLLOWED, "finished-stays-finished"),
     ("its follow-up has left the window", FOLLOWED + ["w.1 0 setting failover.window 3s"], ""),
+    ("its follow-up is unstored", UNSTORED + MAILED, ""),
+    ("that follow-up never runs", UNSTORED, "unstored-jobs-run"),
+    ("a standby replaces a dead holder", NEW_NAME + ["w.2 10.4 confirmed r", LOST_CHECKPOINT], ""),
+    ("it does not wait", NEW_NAME + ["w.2 6 confirmed r", LOST_CHECKPOINT], "standby-waits"),
+    ("it is of the release", [line.replace("w.2 current", "w.2 released") for line in NEW_NAME] +
+     ["w.2 6 confirmed r"], ""),
+    ("it reports no gap", NEW_NAME + ["w.2 10.4 confirmed r"], "standby-waits"),
+    ("the holder has saved a new checkpoint", NEW_NAME + ["w.2 10.4 confirmed r"] + connects("w.1", 6), ""),
     ("an older job has run", REPEATED + OLDER_JOB, "finished-stays-finished"),
     ("that job has its key", [line.replace("key=none", "key=attr:k") for line in REPEATED] + OLDER_JOB, ""),
     ("a new member has waited for Redis", NEW_MEMBER + connects("w.1", 7), "finished-stays-finished"),
@@ -777,6 +799,7 @@ def main() -> bool:
         "a seed of check-chaos has chains": "chained" in make_plan(21).features,
         "a seed of check-chaos has a rare type": "summaries" in make_plan(100000045).features,
         "a seed of check-chaos fills the default outbox": "full-outbox" in make_plan(100000004).features,
+        "that seed also has newcomers": "newcomers" in make_plan(100000004).features,
         "its listener uses up the reserve, and recovers in an outage": any(
             RESERVE_FLOOD in str(fault) and "listener well" in str(fault) for fault in make_plan(100000004).faults),
         "seeds restart one server from a snapshot, and empty": {"snapshot-restart", "empty-restart"} <= {

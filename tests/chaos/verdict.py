@@ -8,6 +8,7 @@ import rules_chains as chains
 import rules_delivery as delivery
 import rules_honesty as honesty
 import rules_jobs as jobs
+import rules_newcomers as newcomers
 import rules_redis as redis
 import rules_resending as resending
 import rules_room as room
@@ -23,6 +24,7 @@ EVENTUAL_RULES: list[Rule] = [
     delivery.progress, delivery.acknowledged_is_kept, delivery.local_delivery, delivery.remote_delivery,
     shared.durable_delivery, shared.leader_delivery, shared.group_delivery, shared.claim_delivery,
     delivery.scheduled_once, jobs.job_delivery, jobs.published_once, chains.chain_delivery, delivery.accepted_is_kept,
+    newcomers.unstored_jobs_run,
 ]
 # Then it waits for these.
 RESTING_RULES: list[Rule] = [redis.returns_to_idle, redis.keys_are_bounded, honesty.figures_are_true]
@@ -46,6 +48,7 @@ RULES: dict[str, Rule] = {rule.__name__.replace("_", "-"): rule for rule in [
     honesty.counts_are_true, honesty.stalled_is_not_healthy, honesty.conflicts_are_reported,
     sharing.no_idling_beside_work, shared.retries_in_place, honesty.loss_reports_are_true, room.partial_is_true,
     room.local_delivery_continues, room.healthy_jobs_survive, resending.finished_stays_finished,
+    newcomers.standby_waits,
 ]}
 
 
