@@ -1034,7 +1034,7 @@ static void add_later_cases(Suite *suite)
 int main(int argc, char **argv)
 {
     members_locate(argv[0]);
-    side_by_side = release_is_at_least("0.16.0");
+    side_by_side = release_is_at_least("0.17.0");
 
     Suite *suite = suite_create("what a release stores");
     add_basic_cases(suite);
