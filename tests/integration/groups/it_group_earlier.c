@@ -15,6 +15,7 @@
 #include <string.h>
 
 #define SKIPPED "group g is new, and skips the jobs"
+#define TRIMMED "group g is new, and probably misses jobs"
 #define HISTORY "evbus:history:{0}"
 
 enum { MANY = 1500, PADDING = 14000 }; /* together, more than a group copies at once */
@@ -171,12 +172,35 @@ START_TEST(other_types_are_not_read)
 }
 END_TEST
 
-START_TEST(short_history_is_no_gap)
+START_TEST(short_history_is_a_warning_and_no_gap)
 {
     store("job.a", 30);
     trim(10);
     start_worker(patterns[_i], "group=g");
     finish_worker("job.a", 10 + 1);
+    ck_assert_int_eq(log_warnings(TRIMMED), 1);
+}
+END_TEST
+
+START_TEST(from_now_silences_that_warning)
+{
+    store("job.a", 30);
+    trim(10);
+    pass_milliseconds();
+    start_worker("job.a", "group=g from=now");
+    finish_worker("job.a", 1);
+    ck_assert_int_eq(log_warnings(TRIMMED), 0);
+}
+END_TEST
+
+START_TEST(trimming_of_other_types_is_no_warning)
+{
+    store_others(50);
+    store("job.a", 10);
+    trim(40);
+    start_worker(patterns[_i], "group=g");
+    finish_worker("job.a", 10 + 1);
+    ck_assert_int_eq(log_warnings(TRIMMED), 0);
 }
 END_TEST
 
@@ -337,7 +361,9 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, unstored_job_reaches_a_group_that_is_copying, 120);
     suite_add(suite, NULL, direct_job_is_not_copied_again, 120);
     suite_add_loop(suite, NULL, other_types_are_not_read, 120, 2);
-    suite_add_loop(suite, NULL, short_history_is_no_gap, 120, 2);
+    suite_add_loop(suite, NULL, short_history_is_a_warning_and_no_gap, 120, 2);
+    suite_add(suite, NULL, from_now_silences_that_warning, 120);
+    suite_add_loop(suite, NULL, trimming_of_other_types_is_no_warning, 120, 2);
     suite_add_loop(suite, NULL, trimmed_jobs_are_a_gap, 120, 4);
     suite_add_loop(suite, NULL, trimming_during_the_copy_is_a_gap, 120, 2);
     suite_add_loop(suite, NULL, small_look_back_does_not_wait_for_its_handler, 120, 2);

@@ -247,6 +247,41 @@ START_TEST(largest_abandoned_group_yields_to_a_lack_of_memory)
 }
 END_TEST
 
+static const struct {
+    const char *policy;
+    int percent; /* of maxmemory that is used */
+    bool is_hurried;
+} copies[] = {{"noeviction", 90, false}, {"noeviction", 80, true}, {"volatile-lru", 90, true}};
+
+static long long count_copies(void)
+{
+    return server_command(server, "XLEN " REGISTRY ":g:" PREFIX "job.a");
+}
+
+/* The history is nearly as large as a short memory allows, and the member takes no jobs. */
+START_TEST(copies_leave_the_last_eighth_to_other_writes)
+{
+    enum { LARGE = 128 * MIB, EARLIER = 29 };
+    server_command(server, "CONFIG SET maxmemory %d", LARGE);
+    publish_mib("job.a", EARLIER);
+    server_command(server, "SETRANGE other %d x", 36 * MIB);
+    restart_producer();
+    evbus_queue *queue = evbus_queue_open(producer, "size=4");
+    must_confirm(evbus_queue_subscribe(queue, "job.a", "group=g", 0));
+    pass_heartbeat();
+    long long paced = count_copies();
+
+    server_command(server, "CONFIG SET maxmemory-policy %s", copies[_i].policy);
+    server_command(server, "SETRANGE more %lld x",
+                   LARGE / 100LL * copies[_i].percent - used_memory());
+    if (copies[_i].is_hurried)
+        EXPECT_SOON(count_copies() > paced + EVENTS_PER_MIB);
+    pass_heartbeat();
+    ck_assert_int_eq(count_copies() > paced + EVENTS_PER_MIB, copies[_i].is_hurried);
+    evbus_queue_free(queue);
+}
+END_TEST
+
 static int reject(evbus_sub *, evbus_event *event, void *)
 {
     return evbus_event_reject(event, "invalid");
@@ -267,24 +302,34 @@ static void bury_mib(evbus *worker, int mib)
 }
 
 static const struct {
-    const char *limit;
-    int before; /* MiB */
+    const char *policy, *key, *value;
+    int before, other; /* MiB */
     double free;
     int after;
-} letters[] = {{NULL, 6, 0.11, 6}, {NULL, 1, 0.11, 3}, {"256MiB", 6, 0.11, 8}, {NULL, 6, 0.3, 8}};
+} letters[] = {
+    {"noeviction", NULL, NULL, 6, 28, 0.11, 6},
+    {"noeviction", NULL, NULL, 1, 28, 0.11, 3},
+    {"noeviction", "group.dead.max.bytes", "256MiB", 6, 28, 0.11, 8},
+    {"noeviction", NULL, NULL, 6, 28, 0.3, 8},
+    {"volatile-lru", NULL, NULL, 10, 18, 0.11, 10},
+    {"volatile-lru", NULL, NULL, 6, 28, 0.11, 8},
+    {"volatile-lru", NULL, NULL, 10, 14, 0.3, 12},
+    {"volatile-lru", "group.dead.max.bytes", "256MiB", 10, 18, 0.11, 12},
+    {"volatile-lru", "group.dead.ttl", "1d", 10, 18, 0.11, 12},
+};
 
-/* Two more MiB are rejected. An eighth of maxmemory is about 5 MiB. */
+/* Two more MiB are rejected. An eighth of maxmemory is about 5 MiB, and a quarter 9 or 10. */
 START_TEST(dead_letters_stop_growing_when_memory_is_short)
 {
     bus_end(producer);
     producer = open_bus("history.max.bytes", "64KiB");
-    evbus *worker =
-        server_bus(server, "history.max.bytes", "64KiB", "log.stderr", "no",
-                   letters[_i].limit ? "group.dead.max.bytes" : NULL, letters[_i].limit, NULL);
+    evbus *worker = server_bus(server, "history.max.bytes", "64KiB", "log.stderr", "no",
+                               letters[_i].key, letters[_i].value, NULL);
     must_subscribe(worker, "job.a", "group=g", reject, NULL);
     bury_mib(worker, letters[_i].before);
     server_command(server, "CONFIG SET maxmemory 0");
-    server_command(server, "SETRANGE other %d x", 28 * MIB);
+    server_command(server, "SETRANGE other %d x", letters[_i].other * MIB);
+    server_command(server, "CONFIG SET maxmemory-policy %s", letters[_i].policy);
     /* Redis 8 counts the garbage of Lua as used memory, and would have more room once that is gone. */
     ck_assert_int_eq(server_command(server, "SCRIPT FLUSH SYNC"), 0);
     leave_free(letters[_i].free);
@@ -305,6 +350,8 @@ int main(int argc, char **argv)
     suite_add(suite, "limit", copy_under_a_backlog_limit_is_not_protected, 120);
     suite_add_loop(suite, "backlog", largest_abandoned_group_yields_to_a_lack_of_memory, 120,
                    EVB_COUNT(backlogs));
+    suite_add_loop(suite, "eighth", copies_leave_the_last_eighth_to_other_writes, 120,
+                   EVB_COUNT(copies));
     suite_add_loop(suite, "letters", dead_letters_stop_growing_when_memory_is_short, 120,
                    EVB_COUNT(letters));
     return suite_run(suite, argc, argv);

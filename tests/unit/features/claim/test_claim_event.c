@@ -264,6 +264,25 @@ START_TEST(fails_until_another_event_succeeds)
 }
 END_TEST
 
+/* Another process has finished a second event: just now, or a minute ago. */
+START_TEST(fails_until_another_process_succeeds)
+{
+    char lost[] = "claims_lost=1";
+    rc = -1;
+    publish_id("t.a");
+    fail_until(5);
+    done_left_ms = evb_claim_sub_of(sub)->keep_ms - (_i ? 60000 : 0);
+    set_key("evbus:claim:c:t.good", "done");
+    publish_id("t.good");
+    await_stat(lost);
+    int failures = (int)evbus_stat(bus, "failed");
+    if (_i)
+        fail_until(failures + 2);
+    else
+        expect_last_failure(failures + 1);
+}
+END_TEST
+
 START_TEST(fails_for_an_hour)
 {
     rc = -1;
@@ -723,6 +742,7 @@ int main(void)
     tcase_add_test(tests, done_elsewhere);
     tcase_add_test(tests, in_progress);
     tcase_add_test(tests, fails_until_another_event_succeeds);
+    tcase_add_loop_test(tests, fails_until_another_process_succeeds, 0, 2);
     tcase_add_test(tests, fails_for_an_hour);
     tcase_add_test(tests, positive_result_has_three_attempts);
     tcase_add_test(tests, new_event_goes_before_a_retry);
