@@ -261,7 +261,8 @@ static int check_group_handler(const struct evb_registry *registry, const evbus_
             atomic_load(&member->state) == EVB_SUB_LIVE)
             return evb_fail(EVBUS_EINVAL,
                             "group %s of %s already has another handler on this bus, and each job "
-                            "would reach only one of them: give each handler its own group",
+                            "would reach only one of them: give each handler its own group, or if "
+                            "they do the same work, the same option handler (not in Python or Lua)",
                             own->group, pattern);
     }
     return 0;

@@ -87,6 +87,9 @@ test('a group refuses a second handler, but not the same one or a loop', async (
   members.push(bus.subscribe('sale', options), bus.subscribe('sale', options));
   for (const member of members) member.close();
   bus.on('sale', () => {}, options).close();
+
+  const named = { ...options, handler: 'invoice' };
+  for (const member of [bus.on('sale', () => {}, named), bus.on('sale', () => {}, named)]) member.close();
 });
 
 test('a job in whose midst a loop was left comes again, unless it was acknowledged', async () => {

@@ -419,7 +419,8 @@ int evb_gate_check_hiredis(void)
         return 0;
     return evb_fail(EVBUS_ENOTSUP,
                     "the program's hiredis is incompatible with hiredis %d.%d, for which libevbus "
-                    "was built: build both with the same version, or %s",
+                    "was built: build both with the same version, compile a bundled hiredis with "
+                    "-fvisibility=hidden, or %s",
                     HIREDIS_MAJOR, HIREDIS_MINOR, remedy);
 }
 

@@ -28,6 +28,7 @@ START_TEST(opening_names_the_remedy)
         fn_offset = larger ? sizeof(redisReader) : offsetof(redisReader, maxbuf);
         ck_assert_ptr_null(evbus_open_url(server->url, NULL));
         ck_assert_int_eq(evbus_last_code(), EVBUS_ENOTSUP);
+        ck_assert_ptr_nonnull(strstr(evbus_last_error(), "-fvisibility=hidden"));
         ck_assert_ptr_nonnull(strstr(evbus_last_error(), "HIREDIS=static"));
         bus_end(bus_with(NULL)); /* a local bus needs no hiredis */
     }

@@ -34,6 +34,7 @@ static void expect_refused(const evbus_sub *sub)
     ck_assert_ptr_null(sub);
     ck_assert_int_eq(evbus_last_code(), EVBUS_EINVAL);
     ck_assert_ptr_nonnull(strstr(evbus_last_error(), "already has another handler"));
+    ck_assert_ptr_nonnull(strstr(evbus_last_error(), "option handler"));
 }
 
 static const char *const patterns[] = {"order.paid", "order.*"};
