@@ -71,8 +71,8 @@ spec:
             failureThreshold: 2
           resources:
             requests: {cpu: 50m, memory: 64Mi}
-            # The outbox and each queue have a limit, 64 MiB by default. No limit for
-            # CPU time: it would delay events.
+            # By default, the outbox and each queue take up to 64 MiB, and the bus's reserve
+            # up to 192 MiB. No limit for CPU time: it would delay events.
             limits: {memory: 512Mi}
           securityContext:
             allowPrivilegeEscalation: false

@@ -199,6 +199,11 @@ class Readme(WithRedis):
         self.assertEqual(done.returncode, 1)
         self.assertIn("EDENIED", done.stderr)
 
+    def test_the_producer_fails_without_an_address(self) -> None:
+        done = run(block("until Redis has"))
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("EAWAY", done.stderr)
+
     def test_the_pools_run_jobs_together_and_acknowledge_only_finished_ones(self) -> None:
         pool = """
 async def convert(job):
