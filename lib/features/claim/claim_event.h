@@ -68,8 +68,9 @@ struct evb_claim {
     bool lapsed;
     int level, tries;
     int64_t first_failure_ms;
-    /* The subscription's `successes` after its previous attempt, and before its latest. */
+    /* The successes that count for it, after its previous attempt and before its latest. */
     uint64_t successes_after, successes_before;
+    bool has_rival; /* another process has probably received it too */
 };
 
 struct evb_claim_sub {
@@ -82,10 +83,12 @@ struct evb_claim_sub {
      * process. Otherwise NULL. */
     bool (*leaves)(evbus_sub *sub, uint64_t progress_key);
 
-    struct evb_job job;     /* takes a reference to the subscription with it */
-    struct evb_node node;   /* loop only: among the bus's, which holds a reference then */
-    int64_t complained_ms;  /* loop only */
-    uint64_t successes;     /* loop only: handler calls that have succeeded */
+    struct evb_job job;       /* takes a reference to the subscription with it */
+    struct evb_node node;     /* loop only: among the bus's, which holds a reference then */
+    int64_t complained_ms;    /* loop only */
+    uint64_t successes;       /* loop only: handler calls that have succeeded */
+    uint64_t rival_successes; /* loop only: events that another process had just finished */
+    bool is_losing;         /* loop only: such an event has followed the last first attempt here */
     int64_t returned_count; /* loop only: claims that are `returned` */
     struct evb_node settling[EVB_SETTLE_LISTS]; /* loop only */
     struct evb_key_batch batch;                 /* loop only */

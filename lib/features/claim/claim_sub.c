@@ -123,6 +123,13 @@ static void wait(struct evb_claim *claim, int level, int64_t left_ms)
     evb_claim_move(claim, EVB_CLAIM_WAITING);
 }
 
+/* Another process's successes say nothing about this one's database. They count only if that
+ * process can handle the event instead. */
+static uint64_t successes_for(const struct evb_claim *claim)
+{
+    return claim->claims->successes + (claim->has_rival ? claim->claims->rival_successes : 0);
+}
+
 /* True: the event is tried again. Only another event's success shows that this one is at fault,
  * rather than something that the handler needs. */
 static bool count_failure(struct evb_claim *claim)
@@ -130,7 +137,7 @@ static bool count_failure(struct evb_claim *claim)
     const struct evb_claim_sub *claims = claim->claims;
     int64_t now_ms = evb_clock_boot_ms();
     bool fails_alone = claim->successes_before != claim->successes_after;
-    claim->successes_after = claims->successes;
+    claim->successes_after = successes_for(claim);
     if (claim->tries++ == 0)
         claim->first_failure_ms = now_ms;
 
@@ -240,7 +247,11 @@ static void take_result(struct evb_claim *claim)
 static void hand_over(struct evb_claim *claim, int64_t until_ms)
 {
     struct evb_claim_sub *claims = claim->claims;
-    claim->successes_before = claims->successes;
+    if (claim->tries == 0) {
+        claim->has_rival = claim->seen || claims->is_losing;
+        claims->is_losing = false;
+    }
+    claim->successes_before = successes_for(claim);
     if (evb_claim_hand_over(claim, until_ms))
         return;
     claim->unclaimed = false;
@@ -285,9 +296,12 @@ static void refused(struct evb_claim *claim, const char *error)
 
 /* `left_ms` remain of a finished claim. The duplicate of an old event does not show that the
  * handler works now. */
-static bool has_just_succeeded(const struct evb_claim_sub *claims, int64_t left_ms)
+static void note_rival(struct evb_claim_sub *claims, int64_t left_ms)
 {
-    return left_ms <= claims->keep_ms && claims->keep_ms - left_ms < RECENT_MS;
+    if (left_ms > claims->keep_ms || claims->keep_ms - left_ms >= RECENT_MS)
+        return;
+    claims->rival_successes++;
+    claims->is_losing = true;
 }
 
 static void taken(struct evb_claim *claim, const struct evb_key_lease_answer *answer)
@@ -303,7 +317,7 @@ static void taken(struct evb_claim *claim, const struct evb_key_lease_answer *an
         break;
     case EVB_KEY_LEASE_OVER:
         count_metric(claim->claims, EVB_COUNT_claims_lost);
-        claim->claims->successes += has_just_succeeded(claim->claims, answer->left_ms);
+        note_rival(claim->claims, answer->left_ms);
         atomic_fetch_add(&claim->claims->sub->extra->passed, 1);
         evb_prefetch_finish(&claim->claims->asking, 1);
         evb_claim_finish(claim, true);

@@ -264,22 +264,38 @@ START_TEST(fails_until_another_event_succeeds)
 }
 END_TEST
 
-/* Another process has finished a second event: just now, or a minute ago. */
+static void lose_race(const char *type, int64_t finished_ms_ago)
+{
+    char key[40], lost[40];
+    snprintf(key, sizeof key, "evbus:claim:c:%s", type);
+    snprintf(lost, sizeof lost, "claims_lost=%d", (int)evbus_stat(bus, "claims_lost") + 1);
+    done_left_ms = evb_claim_sub_of(sub)->keep_ms - finished_ms_ago;
+    set_key(key, "done");
+    publish_id(type);
+    await_stat(lost);
+}
+
+enum rival { RUNS, HAS_RUN, STARTS_LATER, HAS_LEFT, RIVALS };
+
+/* A process that starts later has not received the event, so giving up would lose it. */
 START_TEST(fails_until_another_process_succeeds)
 {
-    char lost[] = "claims_lost=1";
+    char handled[] = "done evbus:claim:c:t.good";
     rc = -1;
+    if (_i != STARTS_LATER)
+        lose_race("t.before", 0);
+    if (_i == HAS_LEFT) {
+        publish_id("t.good");
+        await_call(handled);
+    }
     publish_id("t.a");
     fail_until(5);
-    done_left_ms = evb_claim_sub_of(sub)->keep_ms - (_i ? 60000 : 0);
-    set_key("evbus:claim:c:t.good", "done");
-    publish_id("t.good");
-    await_stat(lost);
+    lose_race("t.after", _i == HAS_RUN ? 60000 : 0);
     int failures = (int)evbus_stat(bus, "failed");
-    if (_i)
-        fail_until(failures + 2);
-    else
+    if (_i == RUNS)
         expect_last_failure(failures + 1);
+    else
+        fail_until(failures + 2);
 }
 END_TEST
 
@@ -742,7 +758,7 @@ int main(void)
     tcase_add_test(tests, done_elsewhere);
     tcase_add_test(tests, in_progress);
     tcase_add_test(tests, fails_until_another_event_succeeds);
-    tcase_add_loop_test(tests, fails_until_another_process_succeeds, 0, 2);
+    tcase_add_loop_test(tests, fails_until_another_process_succeeds, 0, RIVALS);
     tcase_add_test(tests, fails_for_an_hour);
     tcase_add_test(tests, positive_result_has_three_attempts);
     tcase_add_test(tests, new_event_goes_before_a_retry);
