@@ -174,8 +174,10 @@ END_TEST
 
 START_TEST(short_history_is_a_warning_and_no_gap)
 {
-    store("job.a", 30);
-    trim(10);
+    store("job.a", 20);
+    store_others(100);
+    store("job.a", 10);
+    trim(100);
     start_worker(patterns[_i], "group=g");
     finish_worker("job.a", 10 + 1);
     ck_assert_int_eq(log_warnings(TRIMMED), 1);
@@ -195,9 +197,9 @@ END_TEST
 
 START_TEST(trimming_of_other_types_is_no_warning)
 {
-    store_others(50);
+    store_others(MANY);
     store("job.a", 10);
-    trim(40);
+    trim(MANY / 2);
     start_worker(patterns[_i], "group=g");
     finish_worker("job.a", 10 + 1);
     ck_assert_int_eq(log_warnings(TRIMMED), 0);

@@ -45,7 +45,8 @@ local function begin_backfill()
     earlier = earlier and locate(earlier)
     -- A history may be shorter than an hour, so only a job that was trimmed before its time shows a loss.
     local is_stored = earlier and is_after(newest, earlier)
-    if is_stored and gap ~= reported and begins_with_job() then guard = guard or 'trimmed' end
+    -- If a job is among the oldest stored events, retention has probably removed earlier ones.
+    if is_stored and gap ~= reported and find_job('XRANGE', '-', '+') then guard = guard or 'trimmed' end
     if is_stored or earlier and now - time_of(newest) >= (tonumber(retention[1]) or math.huge) then gap = reported end
     if is_stored then return plan_copy(earlier, newest, ' paced first 0') end
   end

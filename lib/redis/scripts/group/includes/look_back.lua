@@ -10,7 +10,7 @@
 --@assigns guard
 
 local LOOK_BACK_MS = 3600000
-local SEARCH_BYTES, INDEX_PAGES, OLDEST_EVENTS = 262144, 8, 16 -- a process can create thousands of groups at once
+local SEARCH_BYTES, INDEX_PAGES = 262144, 8 -- a process can create thousands of groups at once
 local own_pattern = string.sub(channel, #prefix + 1)
 
 local function is_job(of) return of == channel or group and matches(prefix, own_pattern, of) end
@@ -73,30 +73,18 @@ local function find_predecessor(subscribed)
   return is_after(upto, subscribed) and subscribed or upto, why
 end
 
--- Whether a job lies between the positions, or may lie beyond the part that is searched.
-local function has_job(from, to)
+-- Whether a job lies between the positions; nil if one may lie beyond the part that is searched. `command` is XRANGE
+-- or XREVRANGE.
+local function find_job(command, from, to)
   local room, page = SEARCH_BYTES, redis.call('HGET', state, 'large') and 1 or 16
   while room > 0 do
-    local entries = redis.call('XREVRANGE', history, to, from, 'COUNT', page)
+    local entries = redis.call(command, history, from, to, 'COUNT', page)
     for _, entry in ipairs(entries) do
       if is_job(entry[2][HISTORY.channel] or '') then return true end
-      room, to = room - 512 - #(entry[2][HISTORY.event] or ''), '(' .. entry[1]
+      room, from = room - 512 - #(entry[2][HISTORY.event] or ''), '(' .. entry[1]
     end
     if #entries < page then return false end
   end
-  return true
-end
-
--- If a job is among the oldest stored events, retention has probably removed earlier ones.
-local function begins_with_job()
-  local from, room = '-', SEARCH_BYTES
-  for _ = 1, OLDEST_EVENTS do
-    local entry = room > 0 and redis.call('XRANGE', history, from, '+', 'COUNT', 1)[1]
-    if not entry then return false end
-    if is_job(entry[2][HISTORY.channel] or '') then return true end
-    from, room = '(' .. entry[1], room - #(entry[2][HISTORY.event] or '')
-  end
-  return false
 end
 
 local function look_back(subscribed)
@@ -106,7 +94,7 @@ local function look_back(subscribed)
   local is_stored = oldest and not is_after(oldest[1], newest)
   local upto, why = find_predecessor(subscribed)
   if is_after(upto, from) then
-    guard = is_stored and has_job(from, is_after(upto, newest) and newest or upto) and why
+    guard = is_stored and find_job('XREVRANGE', is_after(upto, newest) and newest or upto, from) ~= false and why
     from = upto
   end
   if is_after(newest, from) and is_after(subscribed, from) then return from, newest end
