@@ -118,6 +118,33 @@ START_TEST(identified_by_type_and_id)
 }
 END_TEST
 
+/* The events share calls. Each id occurs three times with one type, and once with another. */
+START_TEST(replaced_within_a_burst)
+{
+    enum { IDS = 100, LAST = 2 * IDS };
+    char id[16];
+    server_stop(server);
+    for (int i = 0; i < IDS; i++) {
+        snprintf(id, sizeof id, "%d", i);
+        schedule(bus, "a", id, LAST + 1, HOUR_MS);
+    }
+    for (int i = 0; i < IDS; i++) {
+        snprintf(id, sizeof id, "%d", i);
+        schedule(bus, "b", id, IDS + i + 1, HOUR_MS);
+        schedule(bus, "a", id, LAST + 1, HOUR_MS);
+        schedule(bus, "a", id, i + 1, i % 2 ? HOUR_MS : 0); /* published at once if it is even */
+    }
+    server_continue(server);
+    flush(bus);
+    expect_integer("ZCARD " WAITING, IDS + IDS / 2);
+    expect_integer("ZCARD " WAITING ":order", IDS + IDS / 2);
+    make_due();
+    expect_received(LAST);
+    ck_assert_int_eq(recorder_lost(&seen, 0, LAST), 0);
+    expect_no_keys();
+}
+END_TEST
+
 START_TEST(only_an_explicit_time_replaces)
 {
     schedule(bus, "a", "7", 9, HOUR_MS);
@@ -356,6 +383,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("identity of scheduled events");
     suite_use_fixture(setup, teardown);
     suite_add(suite, NULL, identified_by_type_and_id, 60);
+    suite_add(suite, NULL, replaced_within_a_burst, 60);
     suite_add(suite, NULL, only_an_explicit_time_replaces, 60);
     suite_add_loop(suite, NULL, published_as_by_their_publisher, 60, 2);
     suite_add(suite, NULL, in_order_with_several_buses, 60);
