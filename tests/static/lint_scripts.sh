@@ -21,9 +21,12 @@ awk -v folder="$folder" -- '
             print "lib/redis/scripts/" file ":" ++number >(out ".map")
             if (sub(/^ *--@include +/, "", line)) {
                 is_included[line]
-                add(line, out)
+                if (line != omitted[out])
+                    add(line, out)
+            } else if (file !~ /includes\// && sub(/^--@omit +/, "", line)) {
+                omitted[out] = line
             } else if (line ~ /^ *-- *@/ && !(file ~ /includes\// && line ~ /^--@(reads|assigns) /)) {
-                fail(file ":" number, "expected --@include, or in a fragment --@reads or --@assigns")
+                fail(file ":" number, "expected --@include, in a command --@omit, or in a fragment --@reads or --@assigns")
             }
         }
         close(file)

@@ -19,6 +19,11 @@ for _, name in ipairs({'call', 'pcall'}) do
   end
 end
 
+-- With the history's summaries, this script would be too large (README.md). A copy rarely takes a step here, and then
+-- scans without them.
+--@omit history/includes/summary_start.lua
+local early_pages, summaries, use_summaries = false, false, false
+
 local scripts = {}
 function scripts.member(KEYS, ARGV)
   --@include group/join.lua
