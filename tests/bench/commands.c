@@ -3,7 +3,8 @@
  * counts.sh calls "commands SOCKET" with an empty server of its own. One bus publishes single
  * events, each when the server is idle, and another receives them. The median of the events is
  * printed, so heartbeats and a busy machine do not change the result. It also counts a heartbeat
- * of an idle fleet beside pattern groups, and the listing of a group with a backlog.
+ * of an idle fleet beside pattern groups, the listing of a group with a backlog, and a scheduled
+ * event and a dead letter, each alone and in a burst.
  */
 #include "probe.h"
 #include <evbus.h>
@@ -20,6 +21,7 @@
 #define WAIT_MS 30000
 
 enum { BUSES = 10, GROUPS = 50, BACKLOG = 1000, ROUNDS = 11, HEARTBEAT_MS = 600000 };
+enum { BURST = 2000, HOUR_MS = 3600000 };
 
 static const struct row {
     const char *name, *pattern, *options;
@@ -185,6 +187,72 @@ static double commands_per_heartbeat(const char *socket)
     return probe_quantile(counts, ROUNDS, 0.5);
 }
 
+/* Redis pauses during a burst, so that the size of the calls does not depend on the machine. */
+static long begin_burst(void)
+{
+    long before = commands_when_idle();
+    freeReplyObject(run("CLIENT PAUSE 30000 WRITE"));
+    return before;
+}
+
+static long end_burst(evbus *bus, long before, int count)
+{
+    probe_sleep_ms(count > 1 ? 500 : IDLE_MS);
+    freeReplyObject(run("CLIENT UNPAUSE"));
+    must(evbus_flush(bus, WAIT_MS), "flushing");
+    return (commands_when_idle() - before) / count;
+}
+
+static long schedule(evbus *bus, int count)
+{
+    long before = begin_burst();
+    for (int i = 0; i < count; i++) {
+        evbus_event *event = evbus_event_new(PROBE_TYPE);
+        must(event ? evbus_event_set_delay(event, HOUR_MS) : -1, "setting the delay");
+        must(evbus_publish_event(bus, event, 0), "publishing");
+        evbus_event_unref(event);
+    }
+    return end_burst(bus, before, count);
+}
+
+/* Counts from the failure of the jobs. */
+static long bury(evbus *bus, int count)
+{
+    static evbus_event *jobs[BURST];
+    evbus_queue *queue = evbus_queue_open(bus, "size=4000");
+    evbus_sub *sub = evbus_queue_subscribe(queue, PROBE_TYPE, "group=bench retries=0 ack=call", 0);
+    must(sub ? evbus_sub_wait(sub, WAIT_MS) : -1, "subscribing");
+    for (int i = 0; i < count; i++)
+        must(evbus_publish(bus, PROBE_TYPE, PROBE_TEXT), "publishing");
+    for (int i = 0; i < count; i++)
+        must(evbus_queue_next(queue, WAIT_MS, &jobs[i], NULL) - 1, "taking a job");
+
+    long before = begin_burst();
+    for (int i = 0; i < count; i++) {
+        must(evbus_event_nack(jobs[i], 0), "failing a job");
+        evbus_event_unref(jobs[i]);
+    }
+    long commands = end_burst(bus, before, count);
+    evbus_unsubscribe(sub);
+    evbus_queue_free(queue);
+    return commands;
+}
+
+/* Prints the rows NAME for a single event, and NAMEs for each of a burst, rounded down. */
+static void print_single_and_burst(const char *name, long (*count)(evbus *, int),
+                                   const char *socket)
+{
+    double counts[ROUNDS];
+    freeReplyObject(run("FLUSHALL"));
+    evbus *bus = open_bus(socket, true);
+    must(evbus_set_log(bus, EVBUS_LOG_ERROR, NULL, NULL), "setting the log level");
+    for (int i = 0; i < ROUNDS; i++)
+        counts[i] = (double)count(bus, 1);
+    printf("%s %.0f\n", name, probe_quantile(counts, ROUNDS, 0.5));
+    printf("%ss %ld\n", name, count(bus, BURST));
+    evbus_free(bus);
+}
+
 int main(int argc, char **argv)
 {
     if (argc != 2)
@@ -199,6 +267,8 @@ int main(int argc, char **argv)
         printf("%s %.0f\n", rows[i].name, commands_per_event(&rows[i], argv[1]));
     printf("commands-listing %.0f\n", commands_per_listing(argv[1]));
     printf("commands-idle %.0f\n", commands_per_heartbeat(argv[1]));
+    print_single_and_burst("commands-delay", schedule, argv[1]);
+    print_single_and_burst("commands-letter", bury, argv[1]);
     redisFree(redis);
     return 0;
 }

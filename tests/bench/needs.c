@@ -26,6 +26,8 @@ static const struct need {
     {"traffic_nats", "nats-server", "nats-server"},
     {"node/traffic.mjs", "redis-server", "redis-server"},
     {"node/traffic.mjs", "npm", NULL},
+    {"node/jobs.mjs", "redis-server", "redis-server"},
+    {"node/jobs.mjs", "npm", NULL},
     {"latency_evbus", "redis-server", "redis-server"},
     {"latency_hiredis", "redis-server", "redis-server"},
     {"latency_nats", "libnats-dev", NULL},

@@ -38,6 +38,11 @@
             "node/traffic.mjs evbus " concurrency, "node/traffic.mjs bullmq " concurrency, "ns",   \
             "k/s", GOAL_NONE, 0                                                                    \
     }
+/* What a job in Node.js costs Redis; see jobs_node.mjs. */
+#define JOB_COST(row, what, kind, figure, unit, bound) \
+    { \
+        "cost." row, what ", vs BullMQ", "node/jobs.mjs evbus " kind, "node/jobs.mjs bullmq " kind, figure, unit, (bound) > 0 ? GOAL_RATIO_MOST : GOAL_NONE, bound \
+    }
 /* The median at 100 messages per second; see latency.h. */
 #define LATENCY_VS(peer, kind, core)                                                               \
     {                                                                                              \
@@ -123,6 +128,11 @@ const struct bench_row bench_rows[] = {
     LATENCY("request"),
     BULLMQ("one", "1"),
     BULLMQ("hundred", "100"),
+    JOB_COST("job", "Redis's CPU for a job", "done", "server_us", "us", 1),
+    JOB_COST("scheduled", "the same to schedule one", "scheduled", "server_us", "us", 1),
+    JOB_COST("dead", "the same for a dead letter", "dead", "server_us", "us", 1),
+    JOB_COST("memory.job", "Redis's memory for a waiting job", "done", "bytes", "B", 0),
+    JOB_COST("memory.scheduled", "the same for a scheduled one", "scheduled", "bytes", "B", 0),
     VS_NATS("nohistory", "1 type, 128 B, no history, vs core NATS", "history.enabled=no", 0, 1),
     VS_NATS("one", "1 type, 128 B, vs JetStream", "types=1", 0.8, 3),
     VS_NATS("types", "20 types in turn, 128 B, vs JetStream", "types=20", 0, 3),

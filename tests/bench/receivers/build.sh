@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds $B/bench/receive_LANGUAGE, which takes burst|steady and evbus|peer, for each language whose tools and Redis
-# client are installed, and $B/bench/node/traffic.mjs. The suite names what is missing. B is the build folder, and
-# NPM_PEERS lists the packages to fetch.
+# client are installed, and $B/bench/node/{traffic,jobs}.mjs. The suite names what is missing. B is the build folder,
+# and NPM_PEERS lists the packages to fetch.
 set -eu
 B=$(realpath "${B:-build}")
 here=$PWD/tests/bench/receivers
@@ -17,7 +17,7 @@ END
     chmod +x "$out/receive_$1"
 }
 
-rm -f "$out"/receive_{python,node,go} "$out"/node/{traffic.mjs,node_modules/evbus}
+rm -f "$out"/receive_{python,node,go} "$out"/node/{traffic.mjs,jobs.mjs,node_modules/evbus}
 for python in /usr/bin/python3 python3; do
     "$python" -c 'import redis.asyncio' 2>/dev/null && wrapper python "$python" "$here/receive.py" && break
 done
@@ -31,6 +31,7 @@ if command -v npm >/dev/null; then
     ln -sfn "$B/languages/node/evbus" "$out/node/node_modules/evbus"
     cp "$here/receive.mjs" "$out/node/"
     cp tests/bench/traffic_node.mjs "$out/node/traffic.mjs"
+    cp tests/bench/jobs_node.mjs "$out/node/jobs.mjs"
     wrapper node node "$out/node/receive.mjs"
 fi
 
