@@ -107,7 +107,7 @@ const sendAtSigterm = (handle) => C.evbus_send_at_sigterm(handle, 1);
 
 // Packages such as signal-exit remove their listener, and raise the signal again.
 process.on('removeListener', (/** @type {string | symbol} */ name) => {
-  if (name === 'SIGTERM') atExit.forEach(({ handle }) => sendAtSigterm(handle));
+  if (name === 'SIGTERM' || name === 'SIGINT') atExit.forEach(({ handle }) => sendAtSigterm(handle));
 });
 
 /**

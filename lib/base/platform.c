@@ -284,6 +284,30 @@ bool evb_platform_thread_is_running(int id)
     return name_end && name_end[1] && name_end[2] != 'S';
 }
 
+bool evb_platform_signal_threads(int number)
+{
+    struct entry { /* linux_dirent64 of getdents(2) */
+        uint64_t inode, offset;
+        unsigned short length;
+        char type, name[];
+    };
+    alignas(struct entry) char entries[2048];
+    int fd = open("/proc/self/task", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+
+    bool has_sent = false;
+    for (long size; (size = syscall(SYS_getdents64, fd, entries, sizeof entries)) > 0;)
+        for (long at = 0; at < size;) {
+            const struct entry *entry = (const void *)(entries + at);
+            long id = strtol(entry->name, NULL, 10);
+            has_sent |= id > 0 && syscall(SYS_tgkill, getpid(), id, number) == 0;
+            at += entry->length;
+        }
+    close(fd);
+    return has_sent;
+}
+
 #else
 
 int evb_platform_thread_id(void)
@@ -292,6 +316,11 @@ int evb_platform_thread_id(void)
 }
 
 bool evb_platform_thread_is_running(int)
+{
+    return false;
+}
+
+bool evb_platform_signal_threads(int)
 {
     return false;
 }

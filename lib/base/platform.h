@@ -101,6 +101,8 @@ int evb_platform_thread_create(pthread_t *thread, const pthread_attr_t *attribut
 int evb_platform_thread_id(void); /* of this thread, for the next function; 0: unknown */
 /* Whether a thread runs, or waits only for a CPU or the disk. False if that is unknown. */
 bool evb_platform_thread_is_running(int id);
+/* Signals each thread of the process, and allocates nothing. False: the system cannot. */
+bool evb_platform_signal_threads(int number);
 /* glibc keeps a thread's resolver state on its stack. After fork(), it gives the stacks of the
  * parent's threads to new threads without clearing that state. This function clears it for a new
  * thread, and returns it; NULL with other C libraries. */

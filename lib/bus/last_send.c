@@ -75,11 +75,14 @@ int evb_last_send_init(struct evbus *bus)
 
 int64_t evb_last_send_limit_ms(const struct evbus *bus)
 {
-    if (!bus->wants_redis || atomic_load(&bus->state) == EVB_BUS_CLOSED ||
-        atomic_load(&bus->last_timeout) != EVB_TIMEOUT_NONE || atomic_load(&bus->was_polled))
+    if (!bus->wants_redis || atomic_load(&bus->state) == EVB_BUS_CLOSED)
         return 0;
 
     int64_t limit_ms = evb_config_number(bus->config, EVB_CFG_CLOSE_TIMEOUT);
+    if (atomic_load(&bus->metrics.watches) & EVB_WATCH_TERMINATED)
+        return limit_ms; /* the program might have waited again, as Python's closing does */
+    if (atomic_load(&bus->last_timeout) != EVB_TIMEOUT_NONE || atomic_load(&bus->was_polled))
+        return 0;
     int timeout_ms = atomic_load(&bus->close_timeout_ms);
     if (timeout_ms <= 0)
         return limit_ms;

@@ -8,7 +8,7 @@
 
 int evb_last_send_init(struct evbus *bus); /* at open: 0, or EVBUS_ENOMEM */
 /* How long the bus may send from now on: close.timeout, or less if a call that closes it has set an
- * earlier deadline. 0: that has passed, or the bus does not use Redis. Any thread. */
+ * earlier deadline, which SIGTERM lifts. 0: that has passed, or no Redis is used. Any thread. */
 int64_t evb_last_send_limit_ms(const struct evbus *bus);
 bool evb_last_send_has_events(struct evbus *bus); /* in the outbox or in batches; any thread */
 /* The events that would be lost if the process ended now. Any thread. */

@@ -1,6 +1,7 @@
 /* complete.c - the entry points that complete a delivered event. Any thread. */
 #include "base/clock.h"
 #include "base/err.h"
+#include "base/signalled.h"
 #include "base/thread.h"
 #include "event/event.h"
 #include <evbus.h>
@@ -17,6 +18,8 @@ static int complete(evbus_event *event, struct evb_result result, const char *ca
                         "%s: the event was not delivered to a group (group=) or to a subscription "
                         "with retries= or ack=explicit",
                         call);
+    if (event->delivery->is_job && evb_signalled_halt()) /* the others end in evb_call_end() */
+        result = (struct evb_result){.answer = EVB_ANSWER_NOT_CALLED};
     int rc = event->delivery->door->answer(event, &result);
     if (rc == 0 && (result.answer != EVB_ANSWER_FAILED || result.permanent))
         atomic_store(&event->delivery->repeats, result.answer == EVB_ANSWER_NOT_CALLED);

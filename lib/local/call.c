@@ -2,8 +2,11 @@
 #include "local/call.h"
 #include "base/alloc.h"
 #include "base/err.h"
+#include "base/signalled.h"
 #include "local/shortage.h"
 #include <assert.h>
+
+static const struct evb_result not_called = {.answer = EVB_ANSWER_NOT_CALLED};
 
 /* Ends the stages from `first` outwards. */
 static void end_from(struct evb_call *call, int first, const struct evb_result *result)
@@ -106,7 +109,7 @@ bool evb_call_begin(struct evb_call *call)
         extra->retry->prepare_call(call);
     for (int i = extra->stage_count - 1; i >= 0; i--)
         if (extra->stage[i]->begin && !extra->stage[i]->begin(call)) {
-            end_from(call, i + 1, &(struct evb_result){.answer = EVB_ANSWER_NOT_CALLED});
+            end_from(call, i + 1, &not_called);
             if (extra->retry)
                 extra->retry->cancel_call(call);
             return false;
@@ -126,11 +129,13 @@ bool evb_call_begin(struct evb_call *call)
 
 void evb_call_end(struct evb_call *call, const struct evb_result *result)
 {
+    if ((evb_event_input(call->event) || call->claim) && evb_signalled_halt())
+        result = &not_called;
     if (evb_event_input(call->event))
         evb_flow_count_calls(call->event->input->sub->extra->flow, -1);
     call->outcome = result->answer;
     if (call->sub->extra->retry && call->sub->extra->retry->end_call(call, result))
-        end_from(call, 0, &(struct evb_result){.answer = EVB_ANSWER_NOT_CALLED});
+        end_from(call, 0, &not_called);
     else
         end_from(call, 0, result);
 }

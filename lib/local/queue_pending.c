@@ -1,6 +1,7 @@
 /* queue_pending.c - pulled events that the next pull acknowledges. Any thread. */
 #include "local/queue_pending.h"
 #include "base/alloc.h"
+#include "base/signalled.h"
 #include "event/seen.h"
 #include "local/crash.h"
 
@@ -68,9 +69,10 @@ static void tell_handled(const struct evb_in_hand *one)
 void evb_queue_settle(struct evb_pending_list list, const struct evb_thread *thread)
 {
     struct evb_in_hand *next, *all = take_in_hand(list, thread);
+    bool are_handled = all && thread && !evb_signalled_halt();
     for (; all; all = next) {
         next = all->next;
-        if (thread && !is_abandoned(all))
+        if (are_handled && !is_abandoned(all))
             tell_handled(all);
         evbus_event_unref(all->event);
         evb_input_unref(all->input);

@@ -1,6 +1,7 @@
 // exit.test.js - what a program learns when its process or a worker thread ends.
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { Bus } from '../index.js';
@@ -90,6 +91,29 @@ for (const [name, prelude, isInWorker] of [
       ${raising};`;
     const worker = `new (require('node:worker_threads').Worker)(${JSON.stringify(program)}, { eval: true });`;
     await assert.rejects(run(isInWorker ? worker : program), { signal: 'SIGTERM', killed: false });
+    const bus = new Bus(redis.settings);
+    assert.equal((await bus.history({ type: 'row.batch' })).length, 1);
+    await bus.close(60000);
+  });
+}
+
+const interrupting = "process.kill(process.pid, 'SIGINT')";
+
+for (const [name, prelude] of [
+  ['without a listener', ''],
+  ['beside a listener for SIGTERM', "process.on('SIGTERM', () => {});"],
+  ['when a listener raises it again', `process.once('SIGINT', () => ${interrupting});`],
+]) {
+  test(`without a terminal, SIGINT sends the outbox ${name}`, async () => {
+    const redis = new Redis();
+    await redis.start();
+    const program = `${opening} ${prelude}
+      const bus = new Bus({ ...${JSON.stringify(redis.settings)}, 'close.timeout': '1m', 'batch.interval': '1h' });
+      bus.publish('row', 1, { batch: true });
+      setInterval(() => {}, 1000);
+      ${interrupting};`;
+    const child = spawn(process.execPath, ['--eval', program], { detached: true, stdio: 'ignore', timeout: 60000 });
+    assert.deepEqual(await once(child, 'exit'), [null, 'SIGINT']);
     const bus = new Bus(redis.settings);
     assert.equal((await bus.history({ type: 'row.batch' })).length, 1);
     await bus.close(60000);
