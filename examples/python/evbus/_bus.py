@@ -30,10 +30,12 @@ from ._job_list import JobPage, JobState
 from ._lib import BusHandle, Code, Error, Timeout, api, borrowed_text, error, lib
 from ._options import Ack, Away, Deliver, Duration, FilePath, Full, Moment, Scope, Setting, Settings, When
 from ._options import LONGEST_MS, given, option_string
+from ._pools import Deferred, stays_in_parent
 from ._queue import BATCH
 from ._room import Waiters, may_pass, when_room
 from ._roster import Roster
 from ._signals import on_termination
+from ._sigterm import publishing
 from ._subscription import Events, Subscription
 from ._tasks import Tasks, is_coroutine_function, running_loop
 from ._threads import Threads
@@ -106,6 +108,7 @@ class Bus:
         self._keeps_thread_locals = as_switch("keep_thread_locals", keep_thread_locals)
         self._roster = Roster()
         self._inherited: List[Spec] = []  # the handlers of the parent process
+        self._deferred: List[Deferred] = []  # those of the main module, in a child of multiprocessing
         self._was_entered = False
         self._waiters = Waiters()
         self._apublished = 0
@@ -161,18 +164,24 @@ class Bus:
                         raise
 
     def resubscribe(self) -> List[Subscription]:
-        """In a forked child, subscribe the handlers that the parent had. Call it in gunicorn's post_fork hook.
+        """In a child process, subscribe the handlers that the parent had. Call it in gunicorn's post_fork hook.
 
         This is not automatic, because a short-lived child must not take work from a group.
         """
         self.handle
         specs, self._inherited = self._inherited, []
-        return [self._subscribe(spec) for spec in specs]
+        return [self._subscribe(spec) for spec in specs] + self._start_deferred()
+
+    def _start_deferred(self) -> List[Subscription]:
+        deferred, self._deferred = self._deferred, []
+        return list(filter(None, [one.start(self._subscribe) for one in deferred]))
 
     def _enter(self) -> None:
         with _lock():
             if not self._was_entered:
                 self._was_entered = True
+                if not self._handle.closing:
+                    self._start_deferred()
                 self._roster.make_permanent(self._handle.handlers if self._handle.pid == os.getpid() else [])
             elif self._handle.closing and not self._depth:
                 self._restore()
@@ -277,12 +286,12 @@ class Bus:
         return self._send(event, lambda one: when_room(self._handle.publish_wait, lambda: send(one, flags)))
 
     def _publish(self, event: Any, flags: int) -> None:
-        lib.evbus_publish_event(self.handle, event, flags)
+        lib.evbus_publish_event(publishing(self.handle), event, flags)
 
     def _try_publish(self, event: Any, flags: int) -> bool:
         """False if the event must wait for room."""
         try:
-            lib.evbus_publish_event(self.handle, event, flags)
+            lib.evbus_publish_event(publishing(self.handle), event, flags)
         except Error as refusal:
             if may_pass(refusal):
                 return False
@@ -318,9 +327,9 @@ class Bus:
         if self._handle.publish_wait:
             self._send_waiting(event, bits, self._publish)
         elif self._trace_publish is None:  # the usual case, which saves two calls
-            lib.evbus_publish_event(self.handle, event.handle, bits)
+            lib.evbus_publish_event(publishing(self.handle), event.handle, bits)
         else:
-            self._send(event, lambda one: int(lib.evbus_publish_event(self.handle, one, bits)))
+            self._send(event, lambda one: int(lib.evbus_publish_event(publishing(self.handle), one, bits)))
 
     async def apublish(
         self,
@@ -370,7 +379,8 @@ class Bus:
         event = _event(self._handle, event, data, delay, due, cause, correlation)
 
         def send(one: Any, bits: int) -> Answer[Report]:
-            return ask(Report._make, api.evbus_publish_report, self.handle, one, bits | CONFIRM | REPORT_TIMEOUT)
+            bus = publishing(self.handle)
+            return ask(Report._make, api.evbus_publish_report, bus, one, bits | CONFIRM | REPORT_TIMEOUT)
 
         bits = as_flags(flags) | (NO_WAIT if _get_running_loop() else 0)
         if self._handle.publish_wait:
@@ -390,7 +400,8 @@ class Bus:
         timeout_ms = as_timeout_ms(timeout, longest=LONGEST_MS["request_timeout"])
         options = None if timeout_ms is None else f"timeout={timeout_ms}ms"
         event = _event(self._handle, event, data, None, None, cause, correlation)
-        answer = self._send(event, lambda one: ask(as_event, lib.evbus_request_async, self.handle, one, options))
+        bus = publishing(self.handle)
+        answer = self._send(event, lambda one: ask(as_event, lib.evbus_request_async, bus, one, options))
         answer._request_type = lib.evbus_event_type(event.handle).decode()
         return answer
 
@@ -478,7 +489,12 @@ class Bus:
         """
         pattern = as_text("pattern", pattern)
         check_callable("handler", handler)
-        return self._subscribe(Spec(pattern, handler, given(locals(), "pattern", "handler"), self._trace_handle))
+        spec = Spec(pattern, handler, given(locals(), "pattern", "handler"), self._trace_handle)
+        if self._was_entered or not stays_in_parent(handler):
+            return self._subscribe(spec)
+        deferred = Deferred(spec)
+        self._deferred.append(deferred)
+        return deferred
 
     def _subscribe(self, spec: Spec) -> Subscription:
         bus = self.handle

@@ -15,6 +15,7 @@ from contextlib import suppress
 from ctypes import c_void_p
 from typing import Callable, List, Optional, Set
 
+from . import _sigterm
 from ._answer import SLICE, as_none, ask, in_handler, patient, timed_out
 from ._arguments import INT_MAX, Seconds, as_timeout, log
 from ._callbacks import POLL, abandon, drain
@@ -36,6 +37,7 @@ _finalized: Set[int] = set()  # the processes that have a finalizer of multiproc
 
 def _begin(bus: BusHandle, timeout_ms: int) -> concurrent.futures.Future[None]:
     """Start closing, or change how long the library waits for events in flight."""
+    _sigterm.renew(bus)
     with bus.lock:
         bus.closing = True
         if bus.has_ended:  # the bus's thread must not call Python with an answer
@@ -170,8 +172,6 @@ def open_buses() -> List[BusHandle]:
 def close_at_exit(bus: BusHandle) -> None:
     _open.add(bus)
     call_before_os_exit(_send_outboxes)
-    with suppress(Error):  # the bus also works without it
-        api.evbus_send_at_sigterm(bus, 0)
     util = sys.modules.get("multiprocessing.util")
     if util and os.getpid() not in _finalized:
         # Children of multiprocessing skip atexit, and forget the finalizers that they have when they start.

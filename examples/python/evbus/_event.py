@@ -24,6 +24,7 @@ from ._arguments import as_ttl_ms, as_utc, misuse, refusal
 from ._changes import check_unchanged, watch_attrs, watch_data
 from ._json import as_json_text, from_json, simplified, to_json
 from ._lib import BusHandle, Code, EventHandle, api, error, lib
+from ._sigterm import publishing
 
 T = TypeVar("T")
 Reason = Union[Name, BaseException]
@@ -445,12 +446,12 @@ class Event:
 
     def reply(self, data: object = None, *, json: Union[str, bytes, None] = None) -> None:
         """Answer a request, in its handler or later."""
-        lib.evbus_reply(self._bus, self.handle, Event("reply", data, json=json).handle)
+        lib.evbus_reply(self._bus and publishing(self._bus), self.handle, Event("reply", data, json=json).handle)
         self._answered = True
 
     def refuse(self, message: Reason) -> None:
         """Answer a request with an error, which has this message."""
-        lib.evbus_reply_error(self._bus, self.handle, as_reason("message", message))
+        lib.evbus_reply_error(self._bus and publishing(self._bus), self.handle, as_reason("message", message))
         self._answered = self._refused = True
 
     def __repr__(self) -> str:

@@ -141,6 +141,8 @@ class BusHandle(Handle):
     inherits = False  # the setting correlation.inherit
     has_pulled = False  # the program has taken an event from an iterator
     keeps_thread_locals = False
+    sigterm_handler_id = 0  # of Python's handler when the bus last asked for the library's; 0: it has not published
+    sigterm_watch: object = None  # a weak reference that reports the end of that handler
     server: Optional[str] = None  # the address of its Redis, unless that is memory://
     path = ""  # the setting redis.path, which has the URL of a memory:// store
     handlers: Set[Any]  # the subscriptions that may still call a handler

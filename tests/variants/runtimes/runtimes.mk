@@ -4,7 +4,7 @@ RUNTIME_TESTS := python_oldest python_newest python_free_threaded node_oldest no
 SELECTED_RUNTIMES = $(or $(ONLY),$(RUNTIME_TESTS))
 
 conda_python_oldest = python=$(shell sed -n 's/^requires-python = ">=\(.*\)"/\1/p' examples/python/pyproject.toml)
-conda_python_newest = postgresql psycopg psycopg2 'pydantic>=2' django sqlalchemy opentelemetry-sdk python
+conda_python_newest = postgresql psycopg psycopg2 'pydantic>=2' django sqlalchemy opentelemetry-sdk uvicorn python
 conda_python_free_threaded = python-freethreading
 conda_node_oldest = nodejs=$(shell sed -n 's/^ *"node": ">=\(.*\)".*/\1/p' examples/node/package.json)
 conda_node_newest = nodejs
