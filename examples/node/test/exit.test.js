@@ -112,7 +112,11 @@ for (const [name, prelude] of [
       bus.publish('row', 1, { batch: true });
       setInterval(() => {}, 1000);
       ${interrupting};`;
-    const child = spawn(process.execPath, ['--eval', program], { detached: true, stdio: 'ignore', timeout: 60000 });
+    const child = spawn(process.execPath, ['--eval', program], {
+      detached: true,
+      stdio: 'ignore',
+      timeout: 60000,
+    });
     assert.deepEqual(await once(child, 'exit'), [null, 'SIGINT']);
     const bus = new Bus(redis.settings);
     assert.equal((await bus.history({ type: 'row.batch' })).length, 1);
