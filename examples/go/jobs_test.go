@@ -3,6 +3,7 @@ package evbus_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -50,6 +51,49 @@ func TestFollowUpsPassBacklogLimits(t *testing.T) {
 	is(t, publish(first, plain), evbus.ErrFull)
 	must(t, publish(ctx, job))
 	take(t, jobs)
+}
+
+func TestHandlerCanBeReplacedRightAfterCancel(t *testing.T) {
+	t.Parallel()
+	bus := newServer(t).open("shop")
+	handled := make(chan *evbus.Event, 1)
+	before := func(context.Context, *evbus.Event) error { return nil }
+	after := func(_ context.Context, job *evbus.Event) error { handled <- job; return nil }
+	for i := 0; i < 20; i++ {
+		eventType := fmt.Sprint("mail", i)
+		ctx, cancel := context.WithCancel(background)
+		must(t, bus.Handle(ctx, eventType, before, evbus.Group("crew")))
+		is(t, bus.Handle(background, eventType, after, evbus.Group("crew")), evbus.ErrInvalid)
+		cancel()
+		must(t, bus.Handle(background, eventType, after, evbus.Group("crew")))
+	}
+	wait(t, bus)
+	must(t, bus.Publish("mail0", 1))
+	equal(t, take(t, handled).Type, "mail0")
+}
+
+// The third interruption would delay the first job for an hour.
+func TestUnreceivedJobKeepsItsPlace(t *testing.T) {
+	t.Parallel()
+	redis := newServer(t)
+	settings := map[string]string{"redis.url": redis.url(), "group.retry.delay": "1h"}
+	for start := 0; start < 4; start++ {
+		bus := open(t, settings)
+		sub, cancel := listen(t, bus, "mail", evbus.Group("crew"))
+		if start == 0 {
+			publishNumbers(t, bus, "mail", 2)
+		}
+		eventually(t, "the channel offers a job", func() bool {
+			groups, err := bus.Groups(background, "mail")
+			return err == nil && len(groups) == 1 && groups[0].InFlight == 2 && sub.Stats().Queued == 1
+		})
+		if start%2 == 1 {
+			cancel()
+		}
+		must(t, bus.Close())
+	}
+	sub, _ := listen(t, open(t, settings), "mail", evbus.Group("crew"))
+	ackNext(t, sub, 1, 2)
 }
 
 func TestHungReaderIsReportedAsStalled(t *testing.T) {

@@ -177,6 +177,23 @@ START_TEST(postponement_outlasts_its_member)
 }
 END_TEST
 
+START_TEST(ending_member_returns_a_job_without_delay_to_its_place)
+{
+    join(&one, "job", "group=g ack=explicit concurrency=2 key=none");
+    publish_numbered(one.bus, "job", 0, 1);
+    publish_numbered(one.bus, "job", 0, 2);
+    evbus_event *first = pull(&one, 1, 1), *second = pull(&one, 2, 1);
+    evbus_unsubscribe(one.sub);
+    one.sub = NULL;
+    postpone(first, 0);
+    postpone(second, HOUR);
+    leave(&one);
+    ck_assert_int_eq(server_command(server, "ZCARD " DUE), 1);
+    join(&two, "job", "group=g ack=call");
+    must_ack(pull(&two, 1, 1));
+}
+END_TEST
+
 static void note_end(void *unused)
 {
     (void)unused;
@@ -510,6 +527,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(all, queue_yields_as_many_jobs_as_its_limit, 0, 2);
     tcase_add_loop_test(all, postponed_job_keeps_its_attempt_and_key, 0, 2);
     tcase_add_test(all, postponement_outlasts_its_member);
+    tcase_add_test(all, ending_member_returns_a_job_without_delay_to_its_place);
     tcase_add_loop_test(all, job_taken_meanwhile_is_not_duplicated, 0, 2);
     tcase_add_test(all, lost_due_times_strand_nothing);
     tcase_add_loop_test(all, delay_holds_without_sorted_sets_or_memory, 0, 3);
