@@ -6,19 +6,29 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include <string.h>
 
-/* With its header a block fills cache lines, and begins on one: who gives it to another core moves
- * no line of its neighbour's. Behind it stands where malloc's memory begins: with that they lie an
- * odd number of lines apart, so that not all begin in the same few sets of a cache. */
-static const uint16_t sizes[] = {240, 368, 496, 752, 1008, 1520, 2032, 3056};
+/* An aligned block begins on a cache line, so a core that takes it over moves no line of another
+ * aligned block. A packed block saves the padding. A class's bytes include all overhead. Those of
+ * an aligned class are an odd multiple of 32, which spreads its blocks over the sets of a cache. */
+enum {
+    FINE_STEP = 64, /* between aligned classes, up to FINE_MOST */
+    FINE_MOST = 1056,
+    COARSE_STEP = 128, /* between the larger ones */
+    ALIGNED_MOST = 3232,
+    PACKED_STEP = 16,
+    PACKED_MOST = 1024, /* larger blocks are aligned */
+
+    LAST_FINE = FINE_MOST / FINE_STEP,
+    FIRST_PACKED = LAST_FINE + (ALIGNED_MOST - FINE_MOST) / COARSE_STEP + 1,
+    CLASSES = FIRST_PACKED + PACKED_MOST / PACKED_STEP,
+    NO_CLASS = -1
+};
 
 enum {
-    CLASSES = sizeof sizes / sizeof sizes[0],
-    KEPT_BYTES = 2 << 20, /* free ones of one thread; as much again on their way back to it */
-    BUNDLE = 32,          /* blocks that go back to their thread at once */
-    LINE = 64,            /* bytes of a cache line; a guess is good enough */
-    FETCHED = 512         /* bytes that are fetched ahead, at most */
+    KEPT_BYTES = 2 << 20,    /* free ones of one thread; as much again on their way back to it */
+    BUNDLE_BYTES = 20 << 10, /* of the blocks that go back to their thread at once */
+    LINE = 64,               /* bytes of a cache line; a guess is good enough */
+    FETCHED = 512            /* bytes that are fetched ahead, at most */
 };
 
 struct pool;
@@ -59,28 +69,58 @@ static pthread_key_t key;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 static atomic_bool watched; /* the key tells of a thread's end */
 
-/* Includes the padding from malloc's alignment, which is only 8 on 32-bit Arm, to a cache line. */
-static size_t block_bytes(int n)
+enum {
+    MALLOC_HEADER = sizeof(size_t),
+    PACKED_OVERHEAD = MALLOC_HEADER + sizeof(struct block),
+    /* The most padding to a cache line, and the byte after the block that has its length. */
+    ALIGNED_OVERHEAD = PACKED_OVERHEAD + LINE - _Alignof(max_align_t) + 1
+};
+
+static inline int block_bytes(int n)
 {
-    return LINE - _Alignof(max_align_t) + sizeof(struct block) + sizes[n] + sizeof(char *);
+    if (n <= LAST_FINE)
+        return n * FINE_STEP + FINE_MOST % FINE_STEP;
+    if (n < FIRST_PACKED)
+        return FINE_MOST + (n - LAST_FINE) * COARSE_STEP;
+    return (n - FIRST_PACKED + 1) * PACKED_STEP;
+}
+
+static inline int aligned_class(size_t size)
+{
+    size_t last = size + ALIGNED_OVERHEAD - 1;
+    if (size <= FINE_MOST - ALIGNED_OVERHEAD)
+        return (int)((last + FINE_MOST % FINE_STEP) / FINE_STEP);
+    if (size <= ALIGNED_MOST - ALIGNED_OVERHEAD)
+        return LAST_FINE + 1 + (int)((last - FINE_MOST) / COARSE_STEP);
+    return NO_CLASS;
+}
+
+static inline int packed_class(size_t size)
+{
+    if (size > PACKED_MOST - PACKED_OVERHEAD)
+        return aligned_class(size);
+    return FIRST_PACKED + (int)((size + PACKED_OVERHEAD - 1) / PACKED_STEP);
+}
+
+static uint8_t *padding_of(struct block *block, int n)
+{
+    return (uint8_t *)block->bytes + block_bytes(n) - ALIGNED_OVERHEAD;
 }
 
 static struct block *block_new(int n)
 {
-    char *memory = evb_alloc(block_bytes(n));
-    if (!memory)
-        return NULL;
-    char *line = memory + (-(uintptr_t)memory & (LINE - 1));
-    struct block *block = (struct block *)(void *)line;
-    memcpy(block->bytes + sizes[n], &memory, sizeof memory);
+    char *memory = evb_alloc((size_t)block_bytes(n) - MALLOC_HEADER);
+    if (!memory || n >= FIRST_PACKED)
+        return (void *)memory;
+    uint8_t padding = -(uintptr_t)memory & (LINE - 1);
+    struct block *block = (void *)(memory + padding);
+    *padding_of(block, n) = padding;
     return block;
 }
 
 static void block_free(struct block *block, int n)
 {
-    char *memory;
-    memcpy(&memory, block->bytes + sizes[n], sizeof memory);
-    evb_free(memory);
+    evb_free((char *)block - (n < FIRST_PACKED ? *padding_of(block, n) : 0));
 }
 
 static void bundle_free(struct bundle *bundle, int n)
@@ -95,7 +135,7 @@ static void bundle_free(struct bundle *bundle, int n)
 static void bundle_return(struct bundle *bundle, int n)
 {
     struct pool *owner = bundle->owner;
-    int bytes = bundle->count * sizes[n];
+    int bytes = bundle->count * block_bytes(n);
     if (bundle->count &&
         atomic_load_explicit(&owner->returned_bytes, memory_order_relaxed) + bytes > KEPT_BYTES) {
         bundle_free(bundle, n);
@@ -154,22 +194,24 @@ static EVB_NOINLINE struct pool *adopt(void)
     return mine = pool;
 }
 
-static int class_of(size_t size)
+static bool is_pooled(int n)
 {
-    int n = 0;
-    while (size > sizes[n])
-        n++;
-    return n;
+    return n != NO_CLASS && !evb_alloc_is_hooked();
 }
 
-static bool is_pooled(size_t size)
+static size_t room_of(int n, size_t size)
 {
-    return size <= sizes[CLASSES - 1] && !evb_alloc_is_hooked();
+    return is_pooled(n) ? (size_t)block_bytes(n) : sizeof(struct block) + size;
 }
 
 size_t evb_pool_room(size_t size)
 {
-    return is_pooled(size) ? block_bytes(class_of(size)) : sizeof(struct block) + size;
+    return room_of(aligned_class(size), size);
+}
+
+size_t evb_pool_packed_room(size_t size)
+{
+    return room_of(packed_class(size), size);
 }
 
 static void take_returned(struct pool *pool, int n)
@@ -177,8 +219,8 @@ static void take_returned(struct pool *pool, int n)
     if (!atomic_load_explicit(&pool->returned[n].top, memory_order_relaxed))
         return;
     /* The count first: of what is pushed in between it may be short, never too much. */
-    int bytes =
-        sizes[n] * atomic_exchange_explicit(&pool->returned[n].count, 0, memory_order_relaxed);
+    int bytes = block_bytes(n) *
+                atomic_exchange_explicit(&pool->returned[n].count, 0, memory_order_relaxed);
     atomic_fetch_sub_explicit(&pool->returned_bytes, bytes, memory_order_relaxed);
     pool->kept_bytes += bytes;
     pool->back[n] = atomic_exchange_explicit(&pool->returned[n].top, NULL, memory_order_acquire);
@@ -257,7 +299,7 @@ static void *pooled(struct pool *pool, int n, size_t size)
 {
     struct block *block = take_back(pool, n, size);
     if (block) {
-        pool->kept_bytes -= sizes[n];
+        pool->kept_bytes -= block_bytes(n);
     } else {
         block = block_new(n);
         if (!block)
@@ -268,37 +310,44 @@ static void *pooled(struct pool *pool, int n, size_t size)
     return block->bytes;
 }
 
-static EVB_NOINLINE void *take_slowly(size_t size, size_t *room)
+static EVB_NOINLINE void *take_slowly(int n, size_t size, size_t *room)
 {
-    bool in_class = is_pooled(size);
-    int n = in_class ? class_of(size) : 0;
     if (room)
-        *room = in_class ? block_bytes(n) : sizeof(struct block) + size;
-    struct pool *pool = !in_class ? NULL : mine ? mine : adopt();
+        *room = room_of(n, size);
+    struct pool *pool = !is_pooled(n) ? NULL : mine ? mine : adopt();
     return pool ? pooled(pool, n, size) : plain(size);
 }
 
 /* Mostly the thread has one that it gave back itself. */
-EVB_HOT void *evb_pool_take(size_t size, size_t *room)
+static inline void *take(int n, size_t size, size_t *room)
 {
     struct pool *pool = mine;
-    int n = size <= sizes[CLASSES - 1] ? class_of(size) : -1;
-    struct block *block = pool && n >= 0 ? pool->free[n] : NULL;
+    struct block *block = pool && n != NO_CLASS ? pool->free[n] : NULL;
     if (!block)
-        return take_slowly(size, room);
+        return take_slowly(n, size, room);
     pool->free[n] = block->next;
-    pool->kept_bytes -= sizes[n];
+    pool->kept_bytes -= block_bytes(n);
     block->size_class = (uintptr_t)n;
     if (room)
-        *room = block_bytes(n);
+        *room = (size_t)block_bytes(n);
     return block->bytes;
+}
+
+EVB_HOT void *evb_pool_take(size_t size, size_t *room)
+{
+    return take(aligned_class(size), size, room);
+}
+
+void *evb_pool_take_packed(size_t size)
+{
+    return take(packed_class(size), size, NULL);
 }
 
 static EVB_NOINLINE void give_back(struct pool *pool, struct block *block, struct pool *owner,
                                    int n)
 {
     struct bundle *bundle = &pool->bundle[n];
-    if (bundle->owner != owner || bundle->count == BUNDLE)
+    if (bundle->owner != owner || bundle->count * block_bytes(n) >= BUNDLE_BYTES)
         bundle_return(bundle, n);
     block->next = bundle->first;
     bundle->first = block;
@@ -323,11 +372,11 @@ EVB_HOT void evb_pool_give(void *memory)
         block_free(block, n);
     } else if (owner != pool) {
         give_back(pool, block, owner, n);
-    } else if (owner->kept_bytes + sizes[n] > KEPT_BYTES) {
+    } else if (owner->kept_bytes + block_bytes(n) > KEPT_BYTES) {
         block_free(block, n);
     } else {
         block->next = owner->free[n];
         owner->free[n] = block;
-        owner->kept_bytes += sizes[n];
+        owner->kept_bytes += block_bytes(n);
     }
 }

@@ -7,9 +7,14 @@
 #define EVB_POOL_H
 #include <stddef.h>
 
-/* NULL: no memory. *room (unless NULL): bytes that the block takes, what a bound has to count. */
+/* A block that shares no cache line with another such block. NULL: no memory. *room (unless NULL):
+ * bytes that the block takes, what a bound has to count. */
 void *evb_pool_take(size_t size, size_t *room);
 void evb_pool_give(void *memory);  /* what evb_pool_take() answered; NULL is fine */
 size_t evb_pool_room(size_t size); /* the same before it is taken */
+
+/* The same without padding to a cache line: for blocks that are many, and rarely contended. */
+void *evb_pool_take_packed(size_t size);
+size_t evb_pool_packed_room(size_t size);
 
 #endif

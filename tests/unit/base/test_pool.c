@@ -47,6 +47,23 @@ START_TEST(sizes_are_kept_apart)
 }
 END_TEST
 
+START_TEST(every_size_fits_its_class)
+{
+    for (size_t size = 0; size < 3300; size++) {
+        char *aligned = evb_pool_take(size, NULL), *packed = evb_pool_take_packed(size);
+        memset(aligned, 0xff, size); /* must not reach what the pool stores after it */
+        memset(packed, 0xff, size);
+        evb_pool_give(aligned);
+        evb_pool_give(packed);
+        ck_assert_uint_ge(evb_pool_packed_room(size), size + 2 * sizeof(void *));
+        ck_assert_uint_le(evb_pool_packed_room(size), size + (size <= 1000 ? 40 : 208));
+        ck_assert_uint_le(evb_pool_room(size), size + (size <= 960 ? 144 : 208));
+        if (size <= 3000 && !evb_alloc_is_hooked())
+            ck_assert_uint_eq((uintptr_t)aligned % 64, 2 * sizeof(void *));
+    }
+}
+END_TEST
+
 static void *give_all(void *arg)
 {
     (void)arg;
@@ -140,6 +157,7 @@ int main(void)
     tests = unit_case(suite, "pool");
     evbus_set_allocator(NULL, NULL, NULL);
     tcase_add_test(tests, sizes_are_kept_apart);
+    tcase_add_test(tests, every_size_fits_its_class);
     tcase_add_test(tests, threads_pass_blocks_around);
     if (!evb_alloc_is_hooked()) { /* under a memory sanitizer nothing is kept */
         tcase_add_test(tests, a_block_is_used_again);
