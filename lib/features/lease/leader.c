@@ -32,7 +32,7 @@
 
 #define EVB_ATTR_FENCE "evbus.fence" /* in the attributes of each event that a leader handles */
 
-enum { OWN_MOST = 100000 }; /* own events remembered, if as many may wait for Redis */
+enum { OWN_MOST = 400000 }; /* own events remembered: more than the default outbox.bytes can hold */
 enum { HOLD_EVERY_MS = 500 };
 enum role {
     ROLE_OPEN,

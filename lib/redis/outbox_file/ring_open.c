@@ -80,7 +80,7 @@ static int make_slots(struct evb_ring *ring)
     }
     for (size_t i = 0; i < count; i++) {
         const struct evb_extent *extent = evb_extent_at(found, (first + i) % count);
-        struct evb_slot *slot = evb_pool_take(sizeof *slot, NULL);
+        struct evb_slot *slot = evb_pool_take_packed(sizeof *slot);
         if (!slot)
             return evb_fail_memory();
         evb_ring_push(ring, slot, extent->place, (uint32_t)extent->size);

@@ -924,7 +924,7 @@ async function tellsOfAnOutage() {
     await shows('#redis-next', `Start Redis at 127.0.0.1:${redisPort}, or check the network (Connection refused).`);
     await shows('#redis-next', /next attempt in [12] s/);
     await page.click('#event button');
-    await shows('#redis-detail', /^The outbox holds 1 event of at most 100,000\. (?!The oldest expires)/);
+    await shows('#redis-detail', /^The outbox holds 1 event of at most 300,000\. (?!The oldest expires)/);
     await shows('#redis-detail', 'The buffered event is sent when Redis is back');
     await shows('#publish-what', /^Publishing|may or may not be stored/);
     await search('not.there', 'all');

@@ -472,7 +472,7 @@ START_TEST(health)
     ck_assert_int_eq(json_integer_value(at(json, "subscriptions.local")), 2);
     ck_assert_int_eq(json_integer_value(at(json, "subscriptions.redis")), 1);
     ck_assert_int_eq(json_integer_value(at(json, "outbox.events")), 0);
-    ck_assert_int_eq(json_integer_value(at(json, "outbox.limit")), 100000);
+    ck_assert_int_eq(json_integer_value(at(json, "outbox.limit")), 300000);
     ck_assert_int_ge(json_integer_value(at(json, "uptime_ms")), 0);
     ck_assert_int_eq(evbus_ready(bus), 1);
     json_decref(json);

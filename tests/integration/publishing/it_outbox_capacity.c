@@ -1,4 +1,5 @@
-/* it_outbox_capacity.c - with the default settings, the outbox holds what the README says. */
+/* it_outbox_capacity.c - with the default settings, the outbox holds what the README says. A burst
+ * and the failover window use only a part of it. */
 #include "harness/must.h"
 #include "harness/bus.h"
 #include "harness/suite.h"
@@ -6,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SOON = 60000 };
+enum { SOON = 60000, BURST = 64000, SMALL = 128 };
 
 static int figure_in_readme(void)
 {
@@ -24,13 +25,90 @@ START_TEST(small_events_outlast_an_outage)
     int count = figure_in_readme();
     struct server *server = server_plan(false, NULL);
     evbus *bus = server_bus(server, "bus.name", "shop", "outbox.age", "1h", NULL);
+    char data[SMALL + 1];
+    snprintf(data, sizeof data, "\"%*s\"", SMALL - 2, "");
     for (int i = 0; i < count; i++)
-        bus_publish(bus, "order.created", "{\"id\":123456}");
+        bus_publish(bus, "order.created", data);
     server_run(server);
     must(evbus_flush(bus, suite_patience(SOON)) == 0);
     ck_assert_int_eq(evbus_stat(bus, "acked"), count);
     ck_assert_int_eq(server_command(server, "XLEN evbus:history:{0}"), count);
+    ck_assert_int_le(evbus_stat(bus, "failover_events"), BURST);
     bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
+static int publish(evbus *bus, int flags)
+{
+    evbus_event *event = evbus_event_new("t");
+    must(evbus_event_set_json(event, "1", 1) == 0);
+    int rc = evbus_publish_event(bus, event, flags | EVBUS_NO_HISTORY);
+    evbus_event_unref(event);
+    return rc;
+}
+
+/* The held loop sends nothing. Coalescing makes the events cheap for Redis afterwards. */
+static void publish_burst(evbus *bus, atomic_int *is_held)
+{
+    bus_hold_loop(bus, is_held);
+    for (int i = 0; i < BURST; i++)
+        must(publish(bus, EVBUS_TRY) > 0);
+}
+
+static const struct {
+    const char *key, *value;
+    bool waits;
+    int window;
+} limits[] = {
+    {NULL, NULL, true, BURST},
+    {"publish.wait", "1ms", true, BURST},
+    {"outbox.bytes", "1GiB", true, 100000},
+    {"outbox.events", "1000000", false, 100000},
+};
+
+START_TEST(burst_waits_and_window_is_bounded)
+{
+    static atomic_int is_held;
+    struct server *server = server_start(NULL);
+    evbus *bus = server_bus(server, "redis.ping.timeout", "60s", "publish.coalesce", "yes",
+                            limits[_i].key, limits[_i].value, NULL);
+    expect_connected(bus, SOON);
+    publish_burst(bus, &is_held);
+    ck_assert_int_eq(publish(bus, EVBUS_TRY) == EVBUS_EFULL, limits[_i].waits);
+    ck_assert_int_gt(publish(bus, EVBUS_NO_WAIT), 0);
+    ck_assert_int_gt(publish(bus, 0), 0); /* the wait ends, and there is room */
+
+    for (int i = BURST; i < limits[_i].window; i++)
+        must(publish(bus, EVBUS_NO_WAIT) > 0);
+    is_held = 0;
+    must(evbus_flush(bus, suite_patience(SOON)) == 0);
+    ck_assert_int_le(evbus_stat(bus, "failover_events"), limits[_i].window);
+    ck_assert_int_gt(evbus_stat(bus, "failover_events"), limits[_i].window - 1000);
+
+    publish_burst(bus, &is_held); /* the stall is over */
+    ck_assert_int_eq(publish(bus, EVBUS_TRY) == EVBUS_EFULL, limits[_i].waits);
+    is_held = 0;
+    must(evbus_flush(bus, suite_patience(SOON)) == 0);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
+/* The outage has ended, and Redis refuses the events. */
+START_TEST(backlog_of_an_outage_delays_no_call)
+{
+    struct server *server = server_plan(false, "min-replicas-to-write 1\n");
+    evbus *bus = server_bus(server, NULL);
+    expect_stat(bus, "connect_errors", 2, SOON);
+    for (int i = 0; i < BURST + 1; i++)
+        bus_publish(bus, "t", NULL);
+    server_run(server);
+    expect_stat(bus, "connects", 1, SOON);
+    ck_assert_int_gt(publish(bus, EVBUS_TRY), 0);
+    ck_assert_int_gt(evbus_stat(bus, "outbox_events"), BURST);
+    ck_assert_int_lt(evbus_close(bus, 1), 0);
+    evbus_free(bus);
     server_free(server);
 }
 END_TEST
@@ -39,5 +117,7 @@ int main(int argc, char **argv)
 {
     Suite *suite = suite_create("outbox capacity");
     suite_add(suite, "small_events_outlast_an_outage", small_events_outlast_an_outage, 100);
+    suite_add_loop(suite, NULL, burst_waits_and_window_is_bounded, 100, 4);
+    suite_add(suite, NULL, backlog_of_an_outage_delays_no_call, 100);
     return suite_run(suite, argc, argv);
 }

@@ -193,7 +193,7 @@ START_TEST(escapes_outgrow_the_guess)
 }
 END_TEST
 
-/* ---- like the one before ---- */
+/* ---- the layout ---- */
 static evbus_event *draw(uint64_t dice)
 {
     static const char *const types[] = {"task.created", "task.removed", "a"};
@@ -220,8 +220,7 @@ static evbus_event *draw(uint64_t dice)
     return event;
 }
 
-/* Whatever was written before, an event is written as if it were the first. */
-START_TEST(like_the_one_before)
+START_TEST(layout_points_to_the_members)
 {
     uint64_t seed = 0;
     int bundled = 0;
@@ -501,7 +500,7 @@ int main(void)
     tcase_add_loop_test(tests, seq_fills_its_slot, 0, (int)EVB_COUNT(seqs));
     tcase_add_loop_test(tests, size_is_enough, 0, 8);
     tcase_add_test(tests, escapes_outgrow_the_guess);
-    tcase_add_test(tests, like_the_one_before);
+    tcase_add_test(tests, layout_points_to_the_members);
     tcase_add_test(tests, json_of_unpublished);
     tcase_add_test(tests, json_of_received);
     tcase_add_loop_test(tests, node_and_position, 0, (int)EVB_COUNT(received));
