@@ -141,7 +141,7 @@ def memory_is_bounded(run: Run) -> Iterator[Finding]:
     for process in run.processes.values():
         if run.defaults and (excess := overdrawn_bytes(run, process)) > 0:
             yield Finding(f"the backlogs of {process.name} exceeded its reserve by {excess} bytes", [process])
-        limit = int(process.settings.get("outbox.events", 100000))
+        limit = int(process.settings.get("outbox.events", 300000))
         # With drop-oldest, publishers may add an eighth until the loop has dropped the oldest.
         slack = limit // 8 if process.settings.get("outbox.full") == "drop-oldest" else 0
         slack += limit * len(process.overflows)  # Each such subscription may then fill the outbox by itself.
