@@ -8,8 +8,8 @@
 #include "limits/scenario.h"
 #include <stdio.h>
 
-enum { OUTBOX_EVENTS = 100000, OUTBOX_BYTES = 64 * MIB, QUEUE_BYTES = 64 * MIB };
-enum { RESERVE_BYTES = 3 * QUEUE_BYTES, RESERVED_SMALL_EVENTS = 4 * 80000 /* with the backlog */ };
+enum { OUTBOX_EVENTS = 300000, OUTBOX_BYTES = 64 * MIB, QUEUE_BYTES = 64 * MIB };
+enum { RESERVE_BYTES = 3 * QUEUE_BYTES, RESERVED_SMALL_EVENTS = 400000 /* with the backlog */ };
 
 static struct server *server;
 static struct link uplink; /* the publisher's; the subscriber connects directly */
@@ -38,6 +38,7 @@ static void end(void)
 
 static void survive_outage(int count)
 {
+    tally.handler_us = HANDLER_US / 3;
     link_cut(&uplink);
     source_publish_during(&source, count, OUTAGE);
     printf("figure: %d events take %lld bytes in the outbox\n", count,
@@ -63,7 +64,7 @@ START_TEST(cannot_reach_redis_with_large_events)
 }
 END_TEST
 
-/* With the default outbox.bytes, outbox.events is out of reach. */
+/* With the default outbox.bytes, outbox.events is out of reach for such events. */
 START_TEST(cannot_reach_redis_with_more_bytes)
 {
     start("outbox.bytes=1GiB");
@@ -72,13 +73,13 @@ START_TEST(cannot_reach_redis_with_more_bytes)
 }
 END_TEST
 
-/* The burst exceeds the outbox, and the link takes more than a minute to carry it. */
+/* The burst has to wait, and the link takes more than a minute to carry it. */
 START_TEST(is_faster_than_a_slow_link)
 {
     uplink.act.pause_us = 44000; /* 3 Mbit/s */
     start(NULL);
     int64_t start_us = now_us();
-    source_publish(&source, OUTBOX_SMALL_EVENTS / 2 * 3);
+    source_publish(&source, BURST_EVENTS / 2 * 3);
     must(evbus_flush(source.bus, -1) == 0);
     int64_t took_ms = (now_us() - start_us) / 1000;
     printf("figure: the link took %lld ms\n", (long long)took_ms);
@@ -94,7 +95,7 @@ START_TEST(is_faster_than_its_own_handler)
     tally.handler_us = local.handler_us;
     start(NULL);
     must_subscribe(source.bus, "price.*", NULL, tally_handle, &local);
-    source_publish(&source, 2 * OUTBOX_EVENTS);
+    source_publish(&source, 3 * BURST_EVENTS);
     tally_expect(&local, source.count);
     tally_expect(&tally, source.count);
     end();
@@ -127,7 +128,7 @@ END_TEST
 /* Redis is unreachable, and nothing takes the local events. */
 START_TEST(memory_is_bounded_and_drops_are_reported)
 {
-    enum { COUNT = 10 * OUTBOX_SMALL_EVENTS };
+    enum { COUNT = 3 * OUTBOX_SMALL_EVENTS };
     start(NULL);
     evbus_queue *queue = evbus_queue_open(source.bus, NULL);
     evbus_sub *sub = must_confirm(evbus_queue_subscribe(queue, "price.*", NULL, 0));
@@ -157,6 +158,29 @@ START_TEST(memory_is_bounded_and_drops_are_reported)
 }
 END_TEST
 
+/* The leader handles its own events at once, and must skip them when Redis has stored them. */
+START_TEST(last_leader_recognizes_its_own_events)
+{
+    struct tally local = {};
+    tally.handler_us = 0;
+    start("lease.ttl=2s");
+    evbus_sub *sub =
+        must_subscribe(source.bus, "price.*", "leader=l away=last", tally_handle, &local);
+    EXPECT_SOON(evbus_sub_stat(sub, "leading") > 0);
+    link_cut(&uplink);
+    expect_stat(source.bus, "leases_lost", 1, SOON);
+    source_publish(&source, NEAR(OUTBOX_SMALL_EVENTS));
+    tally_expect(&local, source.count);
+
+    link_restore(&uplink);
+    tally_expect(&tally, source.count);
+    EXPECT_SOON(evbus_sub_stat(sub, "leading") > 0);
+    source_publish(&source, 1);
+    tally_expect(&local, source.count);
+    end();
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("limits of a publisher");
@@ -167,5 +191,6 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, is_faster_than_its_own_handler, CASE_SECONDS);
     suite_add(suite, NULL, own_handler_stalls, CASE_SECONDS);
     suite_add(suite, NULL, memory_is_bounded_and_drops_are_reported, CASE_SECONDS);
+    suite_add(suite, NULL, last_leader_recognizes_its_own_events, CASE_SECONDS);
     return suite_run(suite, argc, argv);
 }

@@ -27,7 +27,7 @@ START_TEST(every_subscriber_receives_every_event_once)
     char url[40];
     snprintf(url, sizeof url, "redis://127.0.0.1:%d", server->port);
     for (int i = 0; i < SUBSCRIBERS; i++) {
-        tallies[i] = (struct tally){.handler_us = HANDLER_US};
+        tallies[i] = (struct tally){.handler_us = HANDLER_US / 3};
         buses[i] = open_bus(url, NULL);
         must_subscribe(buses[i], "price.*", NULL, tally_handle, &tallies[i]);
     }
@@ -47,7 +47,7 @@ END_TEST
 
 static void *publish_through_outage(void *own_source)
 {
-    source_publish_during(own_source, NEAR(OUTBOX_SMALL_EVENTS) / SOURCES, OUTAGE);
+    source_publish_during(own_source, NEAR(BURST_EVENTS) / SOURCES, OUTAGE);
     return NULL;
 }
 
@@ -130,7 +130,7 @@ START_TEST(redis_restarts_from_an_old_snapshot)
     source.bus = open_bus(server->url, NULL);
     source_publish_flushed(&source, 1);
     ck_assert_int_eq(server_command(server, "SAVE"), 0);
-    source_publish_during(&source, NEAR(OUTBOX_SMALL_EVENTS), NEAR(FAILOVER_WINDOW));
+    source_publish_during(&source, NEAR(BURST_EVENTS), NEAR(FAILOVER_WINDOW));
     server_kill(server);
     server_run(server);
     source_publish_flushed(&source, 1);

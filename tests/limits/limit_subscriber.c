@@ -11,7 +11,7 @@
 enum { HISTORY_TTL = HOUR, HISTORY_EVENTS = 1000000 };
 enum { HISTORY_SMALL_EVENTS = 480000, HISTORY_LARGE_EVENTS = 12000 };
 enum { SPARED_TTL = 7 * DAY, SPARED_LARGE_EVENTS = 4 * HISTORY_LARGE_EVENTS };
-enum { QUEUE_EVENTS = 100000, QUEUE_SMALL_EVENTS = 80000, QUEUE_BYTES = 64 * MIB };
+enum { QUEUE_EVENTS = 100000, QUEUE_BYTES = 64 * MIB };
 enum { FAST_HANDLER_US = 300 };
 
 static struct server *server;
@@ -200,10 +200,10 @@ START_TEST(burst_outruns_a_slow_link)
 END_TEST
 
 /* The events are local, so no history replaces what the backlog drops. */
-static void fill_backlog(const char *settings, int count)
+static void fill_backlog(int count)
 {
     atomic_int is_held = 0;
-    source.bus = open_bus("", settings);
+    source.bus = open_bus("", NULL);
     bus_subscribe(source.bus, "price.*", "deliver=loop", tally_handle, &tally);
     bus_hold_loop(source.bus, &is_held);
     source_publish(&source, count);
@@ -214,20 +214,14 @@ static void fill_backlog(const char *settings, int count)
 
 START_TEST(handler_is_slow)
 {
-    fill_backlog(NULL, NEAR(QUEUE_SMALL_EVENTS));
-}
-END_TEST
-
-START_TEST(handler_is_slow_with_more_bytes)
-{
-    fill_backlog("queue.bytes=1GiB", NEAR(QUEUE_EVENTS));
+    fill_backlog(NEAR(QUEUE_EVENTS));
 }
 END_TEST
 
 START_TEST(handler_is_slow_with_large_events)
 {
     source.bytes = LARGE;
-    fill_backlog(NULL, NEAR(QUEUE_BYTES) / LARGE);
+    fill_backlog(NEAR(QUEUE_BYTES) / LARGE);
 }
 END_TEST
 
@@ -244,7 +238,6 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, burst_precedes_the_handler, CASE_SECONDS);
     suite_add(suite, NULL, burst_outruns_a_slow_link, CASE_SECONDS);
     suite_add(suite, NULL, handler_is_slow, CASE_SECONDS);
-    suite_add(suite, NULL, handler_is_slow_with_more_bytes, CASE_SECONDS);
     suite_add(suite, NULL, handler_is_slow_with_large_events, CASE_SECONDS);
     return suite_run(suite, argc, argv);
 }

@@ -16,7 +16,8 @@ enum { MIB = 1024 * 1024, SMALL = 128, LARGE = 16 * 1024 }; /* bytes; of an even
 enum { HANDLER_US = 1000, CASE_SECONDS = 600, SOURCES = 4 };
 /* The outbox has no time limit. test_defaults has outages of days, in simulated time. */
 enum { OUTAGE = 75 * SECOND };
-enum { OUTBOX_SMALL_EVENTS = 60000, TAKEOVER = 90 * SECOND };
+enum { OUTBOX_SMALL_EVENTS = 190000, BURST_EVENTS = 64000 /* also in the failover window */ };
+enum { TAKEOVER = 90 * SECOND };
 
 /* A series of events, numbered from 0. */
 struct source {
