@@ -5,6 +5,7 @@
 #   tool-text      instructions for an event with 16 KiB of text in `evbus history`
 #   commands-KIND  commands that Redis runs for an event, listing or heartbeat (commands.c); no increase is allowed
 #   bus-bytes      memory that opening a local bus allocates (count.c)
+#   STORE-bytes    memory for an event with 128 bytes of data in the outbox or in a backlog (local.c)
 #   library-bytes  size of the stripped shared library
 # Called by `make bench-check`; by `make bench-baseline` with --renew, to write that file. B is the build folder, CC and
 # CFLAGS built it.
@@ -58,7 +59,7 @@ count_with_redis() (
 )
 
 count_all() {
-    local path paths instructions
+    local path paths instructions store
     paths=$("$B/bench/count")
     for path in $paths; do
         instructions=$(count "$path")
@@ -68,6 +69,9 @@ count_all() {
         count_marginal lua-floats luajit -joff tests/bench/values/count.lua
     count_with_redis
     "$B/bench/count" memory
+    for store in outbox backlog; do
+        "$B/bench/local" store "$store" | awk -v store="$store" '{ printf "%s-bytes %d\n", store, $2 }'
+    done
     strip -o "$tmp/stripped" "$B/libevbus.so"
     echo "library-bytes $(wc -c <"$tmp/stripped")"
 }

@@ -4,6 +4,7 @@
  *   local types N                 N types with one subscriber each, published in turn
  *   local patterns N              N subscriptions to patterns, one of which matches
  *   local memory exact|pattern    heap bytes a subscription costs beyond its pattern
+ *   local store outbox|backlog    heap bytes of an event that waits there
  */
 #include "probe.h"
 #include <evbus.h>
@@ -13,6 +14,7 @@
 #include <string.h>
 
 #define MEMORY_SUBS 10000
+#define STORED      50000
 #define NAME_ROOM   32
 
 struct publisher {
@@ -111,10 +113,38 @@ static void run_memory(evbus *bus, const char *suffix)
     probe_report("bytes", ((double)(heap_bytes() - before) - (double)names) / MEMORY_SUBS);
 }
 
+/* Redis is unreachable, or nobody reads the queue. */
+static void run_store(bool is_outbox)
+{
+    char data[PROBE_DATA + 1];
+    evbus_config *config = evbus_config_new();
+    evbus_config_set(config, "log.stderr", "no");
+    evbus_config_set(config, "close.timeout", "1ms");
+    if (is_outbox)
+        evbus_config_set(config, "redis.path", "/nonexistent/redis.sock");
+    evbus *bus = evbus_open(config);
+    evbus_config_free(config);
+    if (!bus || !(is_outbox || evbus_queue_subscribe(evbus_queue_open(bus, NULL), ">", NULL, 0)))
+        probe_fail("opening: %s", evbus_last_error());
+
+    probe_data(data, 17);
+    size_t before = heap_bytes();
+    for (int i = 0; i < STORED; i++)
+        if (evbus_publish(bus, PROBE_TYPE, data) < 0)
+            probe_fail("publishing: %s", evbus_last_error());
+    probe_report("bytes", (double)(heap_bytes() - before) / STORED);
+    evbus_free(bus);
+}
+
 int main(int argc, char **argv)
 {
     if (argc != 3)
-        probe_fail("usage: local inline|stamped|types|patterns N | memory exact|pattern");
+        probe_fail("usage: local inline|stamped|types|patterns N | memory exact|pattern | "
+                   "store outbox|backlog");
+    if (!strcmp(argv[1], "store")) {
+        run_store(!strcmp(argv[2], "outbox"));
+        return 0;
+    }
     probe_pin(PROBE_CLIENT_CORE);
     evbus *bus = evbus_open(NULL);
     if (!bus)
