@@ -1,6 +1,7 @@
 /* it_memory.c - memory stays within the settings, also while a server or the loop itself takes
  * nothing. */
 #include "harness/bus.h"
+#include "harness/must.h"
 #include "harness/process.h"
 #include "harness/recorder.h"
 #include "harness/suite.h"
@@ -50,10 +51,20 @@ static long mark(void)
     return process_rss_kib();
 }
 
+/* event_numbered() formats its data on the heap, which leaves a hole beside each event. */
+static evbus_event *large_event(int number)
+{
+    char data[1100];
+    int length = snprintf(data, sizeof data, "{\"p\":0,\"n\":%d,\"pad\":\"%01000d\"}", number, 0);
+    evbus_event *event = evbus_event_new("t");
+    must(evbus_event_set_json(event, data, (size_t)length) == 0);
+    return event;
+}
+
 static void publish_all(int flags)
 {
     for (int n = 1; n <= suite_scaled(EVENTS); n++) {
-        evbus_event *event = event_numbered("t", 0, n, 1000);
+        evbus_event *event = large_event(n);
         int sent = evbus_publish_event(bus, event, flags);
         ck_assert_msg(sent > 0 || sent == EVBUS_EPARTIAL, "%s", evbus_last_error());
         evbus_event_unref(event);
