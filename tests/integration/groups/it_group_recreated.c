@@ -155,6 +155,38 @@ START_TEST(job_runs_again_if_its_unstored_follow_up_missed_a_group)
 }
 END_TEST
 
+static atomic_int is_held;
+
+static int bill_after_a_pause(evbus_sub *sub, evbus_event *job, void *)
+{
+    if (recorder_received(&seen) == 0)
+        handle_hold(sub, job, &is_held);
+    return bill(sub, job, NULL);
+}
+
+START_TEST(so_does_a_job_that_published_it_during_the_outage)
+{
+    static atomic_int mails;
+    evbus *mailer = start_paused_worker("mail.due", "a", handle_count, &mails);
+    biller = open_bus(NULL, NULL);
+    must_subscribe(biller, "job.run", "group=bills deliver=workers", bill_after_a_pause, NULL);
+    publisher = open_bus(NULL, NULL);
+    publish_jobs("job.run", 1, 1);
+    expect_count(&is_held, 1, SOON);
+
+    crash();
+    is_held = 0;
+    EXPECT_SOON(recorder_received(&seen) == 1);
+    reconnect_worker(biller);
+    reconnect_worker(mailer);
+    ck_assert(clock_advance(MEMBERS_BACK_MS, NULL));
+    reconnect(publisher);
+    EXPECT_SOON(has_no_bills());
+    ck_assert_int_eq(seen.doubled, 1);
+    expect_count(&mails, 1, SOON);
+}
+END_TEST
+
 int main(int argc, char **argv)
 {
     Suite *suite = suite_create("recreated groups");
@@ -163,5 +195,6 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, group_that_was_deleted_meanwhile_stays_empty, 120, 2);
     suite_add_loop(suite, NULL, job_runs_again_if_its_unstored_follow_up_missed_a_group, 120,
                    EVB_COUNT(returns));
+    suite_add(suite, NULL, so_does_a_job_that_published_it_during_the_outage, 120);
     return suite_run(suite, argc, argv);
 }
