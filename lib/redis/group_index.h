@@ -65,6 +65,7 @@ struct evb_grouped {
     int64_t measure_at_ms;  /* monotonic: the next routine search */
     int64_t measured;       /* groups that this search has passed */
     bool patterns_denied;   /* the user may not access their keys: other buses serve them */
+    bool has_logged_denial; /* on this connection */
     uint64_t patterns_call; /* the last command for events that declared such keys */
 
     /* read by any thread */

@@ -16,7 +16,7 @@ from verdict import is_at_rest, is_drained
 
 TOPOLOGY_CLASSES = {"single": Topology, "sentinel": Sentinel, "cluster": Cluster, "unsharded": Unsharded,
                     "proxy": Proxy}
-# The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group's feeder.
+# The longest legitimate silence is a group's takeover after a reconnect, or two heartbeats for a group that lags.
 PATIENCE_SECONDS = 20
 DEFAULT_TAKEOVER_SECONDS = 90
 DRAIN_SECONDS = 900  # An ordered group waits for the default retry delay after each of a thousand failures.

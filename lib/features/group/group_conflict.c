@@ -135,7 +135,7 @@ static void on_adopted_key(const struct evb_reply *reply, void *user)
     snprintf(group->key, sizeof group->key, "%s", reply->text);
 }
 
-/* At first, the reply precedes that of feed.lua, and so the feeding of any event. */
+/* At first, the reply precedes that of feed.lua, which may store another key. */
 static void adopt_key(struct evb_group *group)
 {
     const char *words[] = {"HGET", group->feed->state, "key", NULL};

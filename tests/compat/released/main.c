@@ -220,7 +220,7 @@ START_TEST(group_takeover)
 }
 END_TEST
 
-/* Both versions publish in turn, while each of them feeds the group and while neither does. */
+/* Both versions publish in turn, while each of them has a member and while neither does. */
 START_TEST(pattern_group)
 {
     struct child m[2];

@@ -385,8 +385,7 @@ START_TEST(copying_is_paced_and_survives_a_kill)
     begin(_i);
     publish(6 * WINDOW);
     struct peer *peer = start_stuck_member();
-    evbus *late =
-        open_connected(NULL, NULL); /* a connecting bus feeds the groups that are listed */
+    evbus *late = open_connected(NULL, NULL); /* a connecting bus catches the listed groups up */
     publish_from(late, 20, 0);
     ck_assert_int_le(backlog(), WINDOW + 2 + 20);
     ck_assert(is_copying());

@@ -240,9 +240,9 @@ START_TEST(a_pattern_group_that_is_behind_reports_a_gap)
     stop(start_member());
     publish("job.run", NULL, 0);
     publish("other", NULL, 0);
-    server_command(server, "HDEL " STATE " fanned"); /* as if version 0.1.0 had stored that */
-    server_command(server, "HDEL evbus:group:{0} (fanned)");
-    publish("job.run", NULL, 0);
+    char *last = server_text(server, "HGET " STATE " last"); /* as if that were a job, left out */
+    server_command(server, "HSET evbus:feed:{0}:g:evbus:events:job.* skipped %s", last);
+    free(last);
     ck_assert_int_gt(evict(STREAM "*"), 0);
     nap_us(2000); /* positions must rise */
     for (int i = 0; i < later; i++)

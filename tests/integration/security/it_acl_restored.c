@@ -192,10 +192,8 @@ START_TEST(reader_resumes_when_its_channels_are_restored)
     publish_from_other();
     expect_heartbeats(10);
     int64_t disconnects = evbus_stat(bus, "disconnects");
-    int64_t attempts = disconnects + evbus_stat(bus, "connect_errors"); /* a killed handshake */
-    /* Retries are not counted. But a group's feeder subscribes anew after each failed call. */
-    if (strcmp(readers[_i], "group=g") != 0)
-        ck_assert_int_le(evbus_stat(bus, "refused_subscriptions"), attempts);
+    int64_t attempts = disconnects + evbus_stat(bus, "connect_errors");   /* a killed handshake */
+    ck_assert_int_le(evbus_stat(bus, "refused_subscriptions"), attempts); /* without retries */
     set_user("app", "&*");
     expect_count(&handled, 1, SOON);
     publish_from_other();

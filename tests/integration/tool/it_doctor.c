@@ -583,6 +583,17 @@ START_TEST(rights_are_those_of_the_page)
 }
 END_TEST
 
+START_TEST(denied_keys_delay_the_jobs_of_pattern_groups)
+{
+    struct server *server = server_start("user app on >secret &* +@all ~evbus:history:*");
+    const char *words[] = {"-s", server->socket, "--user", "app", "-a", "secret", NULL};
+    struct program *program = run_words(4, words);
+    expect_line(program, "permissions", "hint", "pattern groups", "~evbus:*");
+    program_free(program);
+    server_free(server);
+}
+END_TEST
+
 /* ---- the remedies work ---- */
 
 static const char *const users[] = {"on >x", "on >x ~* &* +@all -xadd", "on >x allkeys +@all",
@@ -960,6 +971,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, certificate, 0, sizeof certificates / sizeof certificates[0]);
     tcase_add_test(tests, passwords);
     tcase_add_test(tests, rights_are_those_of_the_page);
+    tcase_add_test(tests, denied_keys_delay_the_jobs_of_pattern_groups);
     tcase_add_test(tests, hosted_server_refuses_forms_and_hides_facts);
     tcase_add_loop_test(tests, rights_that_are_granted, 0, sizeof users / sizeof users[0]);
     tcase_add_test(tests, odd_servers);

@@ -455,6 +455,15 @@ static void say_missing(struct trial *trial, enum part part)
                    lost, user, user, rules);
 }
 
+static void say_delayed_jobs(struct trial *trial)
+{
+    if (trial->missing[KEYS][0] || strstr(trial->missing[LEADERS], "+zadd"))
+        doctor_say(trial->doctor, "rights", DOCTOR_HINT,
+                   "this user's jobs for pattern groups may wait for another bus's heartbeat\n"
+                   "Grant +zadd and %s, so that it can give them to the groups itself",
+                   trial->rule[KEYS]);
+}
+
 static void say_unknown(struct trial *trial)
 {
     if (trial->unknown[0])
@@ -500,6 +509,7 @@ void doctor_rights(struct doctor *doctor)
         say_missing(trial, (enum part)part);
         faults = faults || trial->missing[part][0];
     }
+    say_delayed_jobs(trial);
     say_unknown(trial);
     bool whole = doctor->wire.fd >= 0;
     if (!faults && whole && trial->unchecked[0])
