@@ -111,7 +111,7 @@ static const struct fault {
      {0},
      "memory",
      "warning",
-     "volatile-lru: once maxmemory is set, Redis may delete the history, dead letters",
+     "volatile-lru: once maxmemory is set, Redis may delete the history, checkpoints",
      "CONFIG SET maxmemory-policy noeviction"},
     /* Scripts may not call UNWATCH and WATCH. */
     {"rename-command TIME \"\"\nrename-command UNWATCH TIME",

@@ -151,7 +151,7 @@ static void check_memory(struct doctor *doctor)
     }
     long long most = atoll(limit);
     const char *evictable = strncmp(policy, "volatile", 8) == 0
-                                ? "the history, dead letters, checkpoints and claims"
+                                ? "the history, checkpoints and claims"
                                 : "waiting jobs, scheduled events and all other data of the bus";
     if (strcmp(policy, "noeviction") != 0)
         doctor_say(doctor, "memory", DOCTOR_WARNING,
