@@ -25,8 +25,11 @@ awk -v folder="$folder" -- '
                     add(line, out)
             } else if (file !~ /includes\// && sub(/^--@omit +/, "", line)) {
                 omitted[out] = line
+            } else if (file !~ /includes\// && line ~ /^--@share /) {
+                continue # the file is checked where it is included
             } else if (line ~ /^ *-- *@/ && !(file ~ /includes\// && line ~ /^--@(reads|assigns) /)) {
-                fail(file ":" number, "expected --@include, in a command --@omit, or in a fragment --@reads or --@assigns")
+                fail(file ":" number, "expected --@include, in a command --@omit or --@share, or in a fragment " \
+                    "--@reads or --@assigns")
             }
         }
         close(file)

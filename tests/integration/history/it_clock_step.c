@@ -250,7 +250,10 @@ START_TEST(the_gap_of_an_ordered_group_ends_by_the_clock_of_the_server)
     nap_us(20000); /* the next events have a later time */
     int64_t lost_ms = clock_server_ms(server);
     publish(3);
-    expect_stat(to, "pulled", 4, SOON);
+    EXPECT_SOON(server_command(server, "ZCARD evbus:line:{0}:g:evbus:events:t.*") == 4);
+    server_command(server, "HDEL evbus:feed:{0}:g:evbus:events:t.* till");
+    reconnect(); /* instead of a heartbeat: the member renews its lease, and sees the jobs */
+    EXPECT_SOON(server_command(server, "HEXISTS evbus:feed:{0}:g:evbus:events:t.* till") == 1);
     ck_assert_int_eq(evbus_close(from, suite_patience(SOON)), 0);
     server_kill(server);
     server_run(server);

@@ -24,6 +24,10 @@ end
 --@omit history/includes/summary_start.lua
 local early_pages, summaries, use_summaries = false, false, false
 
+-- These keep no state of a call, so one copy serves all scripts.
+--@share group/includes/registry_row.lua
+--@share group/includes/patterns.lua
+
 local scripts = {}
 function scripts.member(KEYS, ARGV)
   --@include group/join.lua
