@@ -222,6 +222,9 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
             not overlaps(troubles, holder.closing - 1, holder.closed) and \
             (saveable < holder.closed or is_handed_over(run, team, previous, call)):
         return f"after {holder.name} had closed cleanly"
+    # A holder that closes may give up its name at once, and so save its last checkpoint on the old master.
+    if overlaps(rollback_spans(run), holder.closing, holder.closing):
+        replaced = min(replaced, holder.closing)
     # After each lapse, the holder starts again to look for a position of the new master.
     ticks = Counter(sum(end < at for _, end in lapses) for at in holder.ticks
                     if saveable < at < replaced and not overlaps(troubles, at, at))

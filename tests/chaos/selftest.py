@@ -745,6 +745,8 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a repeat after a kill", killed("c.1", 3.6) + call("d.1", 9, "durable", 2), ""),
     ("a repeat long after a checkpoint", killed("c.1", 8) + call("d.1", 9, "durable", 2), "checkpoint-duplicates"),
     ("a repeat after closing", closed("c.1", 3.5) + call("d.1", 9, "durable", 2), "checkpoint-duplicates"),
+    ("a long close begins on the old master", ROLLBACK + ["c.1 3.4 closing", *closed("c.1", 12)[1:]] +
+     call("d.1", 13, "durable", 1), ""),
     ("a leader had its lease after a rollback", LEADER_REPEATS, "checkpoint-duplicates"),
     ("a sharded leader reports its repeats late", LEADER_REPEATS + LATE_REREAD_GAP + ["journal 0 partition s 1"], ""),
     ("a sharded leader's predecessor reported the repeats", LEADER_REPEATS + predecessor(-55), ""),
