@@ -13,7 +13,16 @@
 #define STATE  STREAM ":state"
 
 enum { HOUR_MS = 3600000 };
-enum effect { NONE, GAP, EVICTED_GAP, LETTER_LOST, EARLY_RETRY, DUPLICATE, CLAIM_FREED };
+enum effect {
+    NONE,
+    GAP,
+    EVICTED_GAP,
+    LETTER_KEPT,
+    LETTER_LOST,
+    EARLY_RETRY,
+    DUPLICATE,
+    CLAIM_FREED
+};
 
 static const struct {
     const char *keys;
@@ -25,7 +34,8 @@ static const struct {
     {STREAM ":mark:*", NONE},
     {"evbus:durable:*", EVICTED_GAP},
     {"evbus:leader*", EVICTED_GAP},
-    {"evbus:dead:*", LETTER_LOST},
+    {"evbus:dead:*", LETTER_KEPT},
+    {"evbus:dead:*", LETTER_LOST}, /* with group.dead.ttl */
     {"evbus:retry:*", EARLY_RETRY},
     {"evbus:reason:*", NONE},
     {"evbus:once:*", DUPLICATE},
@@ -40,6 +50,7 @@ enum { KINDS = sizeof kinds / sizeof kinds[0] };
 
 static struct server *server;
 static evbus *publisher;
+static const char *letter_ttl = "0";
 static atomic_int exact_jobs, pattern_jobs, attempts, notes, evicted_gaps;
 
 /* Deletes the matching keys that have an expiry, and returns their number. */
@@ -99,7 +110,7 @@ static int on_gap(evbus_sub *sub, evbus_event *gap, void *user)
 static evbus *start_service(void)
 {
     evbus *bus = server_bus(server, "group.consumer", "worker", "lease.ttl", "60s",
-                            "redis.ping.interval", "10s", NULL);
+                            "redis.ping.interval", "10s", "group.dead.ttl", letter_ttl, NULL);
     bus_subscribe(bus, "evbus.gap", NULL, on_gap, NULL);
     subscribe(bus, "job.run", "group=exact", handle_count, &exact_jobs);
     subscribe(bus, "job.*", "group=pattern key=type", handle_count, &pattern_jobs);
@@ -167,13 +178,14 @@ static bool lists(const char *query, const char *id)
 START_TEST(each_kind_of_key_has_its_documented_effect)
 {
     enum effect effect = kinds[_i].effect;
+    letter_ttl = effect == LETTER_LOST ? "1d" : "0";
     evbus *service = create_all_kinds();
     long long evicted = effect == NONE ? evict(kinds[_i].keys) : 0; /* some end with the member */
     stop(service);
     publish("job.run", NULL, 0);
     publish("note", NULL, 0);
     ck_assert_int_gt(evicted + evict(kinds[_i].keys), 0);
-    if (effect == LETTER_LOST) /* the history has a copy */
+    if (effect == LETTER_KEPT || effect == LETTER_LOST) /* the history has a copy */
         server_command(server, "XTRIM " STREAM " MAXLEN 2");
     publish("job.run", NULL, 0);
     publish("note", "once", 0);
