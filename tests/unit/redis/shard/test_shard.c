@@ -181,9 +181,9 @@ static const struct {
     const char *story, *number; /* of the last one sent; NULL: that is a fence */
 } unread[] = {
     {":1\r\n", SCRIPTED_SUBSCRIBER, "a1 a2 backoff dialing handshake ready ", NULL},
-    {":1\r\n", SCRIPTED_PUBLISHER, "a1 a2 backoff dialing handshake ready a3 ", "3"},
-    {"-BUSY x\r\n", SCRIPTED_SUBSCRIBER, "a2 backoff dialing handshake ready a1 ", "3"},
-    {"-BUSY x\r\n", SCRIPTED_PUBLISHER, "a2 backoff dialing handshake ready a3 a1 ", "4"},
+    {":1\r\n", SCRIPTED_PUBLISHER, "a1 a2 backoff dialing handshake ready a3 ", "3}"},
+    {"-BUSY x\r\n", SCRIPTED_SUBSCRIBER, "a2 backoff dialing handshake ready a1 ", "3}"},
+    {"-BUSY x\r\n", SCRIPTED_PUBLISHER, "a2 backoff dialing handshake ready a3 a1 ", "4}"},
 };
 
 /* The answers are there when a connection is found dead, be it by writing: they count, and what was
