@@ -262,7 +262,7 @@ START_TEST(calls)
     ck_assert_int_eq(keeper_count(keeper, KEEPER_APPEND), 1);
     char want[600];
     snprintf(want, sizeof want,
-             "EVALSHA 5 " KEYS " 0 1 0 86400000 +5000 +70000 c %15s c %15s c %15s", "", "", "");
+             "EVALSHA 5 " KEYS " 0 1 0 86400000 +5000 +70000 c %16d c %16d c %16d", 1, 2, 3);
     ck_assert_str_eq(keeper_last(keeper, KEEPER_APPEND), want);
     keep(4, 4);
     publish(5, 0);
@@ -270,7 +270,7 @@ START_TEST(calls)
     char sixth[] = "a6 ";
     await_story(sixth);
     expect_story("a4 a5 a6 ");
-    snprintf(want, sizeof want, "EVALSHA 5 " KEYS " 4 6 3 86400000 +5000 +70000 c %15s", "");
+    snprintf(want, sizeof want, "EVALSHA 5 " KEYS " 4 6 3 86400000 +5000 +70000 c %16d", 6);
     ck_assert_str_eq(keeper_last(keeper, KEEPER_APPEND), want);
     ck_assert_int_eq(keeper_length(keeper), 5);
     ck_assert_int_eq(scripted_count(server, "PUBLISH"), 1);
@@ -319,8 +319,8 @@ START_TEST(refused_and_sent_again)
     await_story(last);
     expect_story("a1 a2 a3 a4 ");
     ck_assert_int_eq(keeper_count(keeper, KEEPER_APPEND), again[_i].calls);
-    snprintf(want, sizeof want, "%s 5 " KEYS " 0 3 2 86400000 +5000 +70000 c %15s c %15s",
-             again[_i].command, "", "");
+    snprintf(want, sizeof want, "%s 5 " KEYS " 0 3 2 86400000 +5000 +70000 c %16d c %16d",
+             again[_i].command, 3, 4);
     ck_assert_str_eq(keeper_last(keeper, KEEPER_APPEND), want);
     ck_assert_int_eq(keeper_length(keeper), 4);
 }
