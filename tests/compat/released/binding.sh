@@ -69,6 +69,8 @@ python)
     tests=tests failure='^[A-Z]+: (\w+) \(.*' end='^Ran [1-9]' singles='tests/test_*.py'
     export PIP_NO_INDEX=1 PIP_DISABLE_PIP_VERSION_CHECK=1
     run() {
+        # This test counts threads, and the first publish call now starts the one for SIGTERM.
+        sed -i 's/subscribe, "starts.the.shared.threads", print)$/&; bus.publish("starts.the.sigterm.thread")/' tests/test_churn.py || return
         rm tests/test_header.py && sed -i 's/def test_every_option_of_the_library_is_a_keyword/def left_out/' tests/*.py &&
             remove_unchanged && PYTHONPATH=$PWD python3 -m unittest discover -s tests
     }
