@@ -277,6 +277,14 @@ def may_be_flushed(run: Run, process: Process, gap: Gap) -> bool:
                for failover in run.failovers)
 
 
+def may_be_unkept(run: Run, process: Process, gap: Gap) -> bool:
+    """An absence ends with such a gap. With sharding, a pattern makes its bus receive unstored events of all types."""
+    if gap.pattern is not None:
+        return process.first_absence <= gap.at
+    return run.partition_count > 1 and any("*" in sub.pattern for sub in process.subs.values()) and any(
+        event.unstored and event.at < gap.at for event in run.events.values())
+
+
 def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
     """A gap names something that happened."""
     first_outage = min((begin for begin, _ in run.outages), default=inf)
@@ -288,7 +296,7 @@ def gaps_have_a_cause(run: Run) -> Iterator[Finding]:
                         "flushed": may_be_flushed(run, process, gap),
                         "dropped": has_small_outbox or may_repeat_refusal(run, gap),
                         "limit": may_abandon_recovery(process, gap),
-                        "unkept": gap.pattern is not None and process.first_absence <= gap.at}
+                        "unkept": may_be_unkept(run, process, gap)}
             if not possible.get(gap.cause):
                 yield Finding(f"{process.name} reported a gap with the cause {gap.cause}", [process])
 

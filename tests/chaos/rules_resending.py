@@ -103,6 +103,11 @@ def is_overtaken(run: Run, team: list[Subscription], call: Call, failover: Failo
             back[sub] < other.end or any(other.event.at < last and first < other.begin for first, last in earlier)))
 
 
+def may_refuse_lookup(run: Run, call: Call, failover: Failover) -> bool:
+    """A member runs the job if Redis refuses its lookup, for example while the slot moves."""
+    return any(failover.end < first < call.begin < last + LISTING_SECONDS for first, last in run.outages)
+
+
 def must_skip(run: Run, team: list[Subscription], finished: Call, call: Call) -> bool:
     worker, event = finished.process, call.event
     failovers = [failover for failover in run.failovers if run.partitions[event.type] in failover.kept
@@ -113,7 +118,8 @@ def must_skip(run: Run, team: list[Subscription], finished: Call, call: Call) ->
     if any(each.settings.get("failover.window") == "0" for each in (worker, call.process)):
         return False
     return all(resent_at(run, event, failover) < call.begin and is_listed(run, finished, call.process, failover)
-               and not is_overtaken(run, team, call, failover) for failover in failovers)
+               and not is_overtaken(run, team, call, failover) and not may_refuse_lookup(run, call, failover)
+               for failover in failovers)
 
 
 def finished_stays_finished(run: Run) -> Iterator[Finding]:
