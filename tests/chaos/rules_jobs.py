@@ -174,7 +174,8 @@ def hung_jobs_time_out(run: Run) -> Iterator[Finding]:
     """A hung job is retried when its timeout has passed: not before, and without waiting for its handler."""
     for team, event, calls in histories(run):
         for hung, retry in zip(calls, calls[1:]):
-            if hung.fate not in HUNG or not was_recorded(run, hung):
+            # A stalled member may still begin an earlier attempt that was taken from it.
+            if hung.fate not in HUNG or not was_recorded(run, hung) or retry.attempt < hung.attempt:
                 continue
             due = hung.begin + timeout_of(hung.sub)
             # The timeout starts a moment before the handler logs its call.

@@ -215,6 +215,8 @@ JOB_CASES: list[tuple[str, list[str], str]] = [
     ("a timeout", HUNG + attempt("w.2", 5.7, 2, "abandon") + letter(2, "its handler timed out after 600 ms"), ""),
     ("a stalled member's letter", TAKEN_OVER + letter(2, "its handler timed out after 600 ms"), ""),
     ("a stalled member's wrong reason", TAKEN_OVER + letter(2, "fail p.1:3 in attempt 2"), "letters-tell-why"),
+    ("a stalled member begins an earlier attempt", JOB + attempt("w.1", 6, 2, "abandon") +
+     attempt("w.2", 6.1, 1, "succeed") + [f"-w.2 {tenth / 10} tick" for tenth in range(41, 61)], ""),
     ("an early timeout", HUNG + attempt("w.2", 5.2, 2, "succeed"), "hung-jobs-time-out"),
     ("a late timeout", HUNG + LATE_RETRY, "hung-jobs-time-out"),
     ("a retry behind a backlog", BACKLOG + attempt("w.1", 7.5, 1, "succeed", 4) + LATE_RETRY, ""),
