@@ -76,6 +76,13 @@ test('the exit sends the batches of a bus while another waits for Redis', async 
 const raising = "process.kill(process.pid, 'SIGTERM')";
 const listener = `process.once('SIGTERM', () => ${raising});`;
 
+/** A program that runs `ending` while its one event is still in a batch. */
+const publishAndEnd = (redis, prelude, ending) => `${opening} ${prelude}
+  const bus = new Bus({ ...${JSON.stringify(redis.settings)}, 'close.timeout': '1m', 'batch.interval': '1h' });
+  bus.publish('row', 1, { batch: true });
+  setInterval(() => {}, 1000);
+  ${ending};`;
+
 for (const [name, prelude, isInWorker] of [
   ['without a listener', '', false],
   ['of a worker thread', '', true],
@@ -84,11 +91,7 @@ for (const [name, prelude, isInWorker] of [
   test(`SIGTERM sends the outbox ${name}`, async () => {
     const redis = new Redis();
     await redis.start();
-    const program = `${opening} ${prelude}
-      const bus = new Bus({ ...${JSON.stringify(redis.settings)}, 'close.timeout': '1m', 'batch.interval': '1h' });
-      bus.publish('row', 1, { batch: true });
-      setInterval(() => {}, 1000);
-      ${raising};`;
+    const program = publishAndEnd(redis, prelude, raising);
     const worker = `new (require('node:worker_threads').Worker)(${JSON.stringify(program)}, { eval: true });`;
     await assert.rejects(run(isInWorker ? worker : program), { signal: 'SIGTERM', killed: false });
     const bus = new Bus(redis.settings);
@@ -107,11 +110,7 @@ for (const [name, prelude] of [
   test(`without a terminal, SIGINT sends the outbox ${name}`, async () => {
     const redis = new Redis();
     await redis.start();
-    const program = `${opening} ${prelude}
-      const bus = new Bus({ ...${JSON.stringify(redis.settings)}, 'close.timeout': '1m', 'batch.interval': '1h' });
-      bus.publish('row', 1, { batch: true });
-      setInterval(() => {}, 1000);
-      ${interrupting};`;
+    const program = publishAndEnd(redis, prelude, interrupting);
     const child = spawn(process.execPath, ['--eval', program], {
       detached: true,
       stdio: 'ignore',
