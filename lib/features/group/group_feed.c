@@ -11,8 +11,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum { POSITION, WAITING, AGAIN, LOSSES }; /* the reply of feed.lua */
-enum { WITH_HEARTBEAT, SOON, AT_ONCE };    /* its AGAIN */
+enum { POSITION, WAITING, AGAIN, ROLLBACK, LOSSES }; /* the reply of feed.lua */
+enum { WITH_HEARTBEAT, SOON, AT_ONCE };              /* its AGAIN */
 enum { SOON_MS = 50 };
 
 /* The hash is the same in all processes and versions (FNV-1a). A collision only makes the events of
@@ -45,15 +45,14 @@ static void report_loss(struct evb_group *group, const char *times)
 }
 
 /* join.lua examines only the stream, and so misses the events that waited for their key. */
-static void check_for_rollback(struct evb_feed *feed, struct evb_position at)
+static void report_rollback(struct evb_feed *feed, int64_t from_ms)
 {
     struct evb_group *group = feed->group;
-    if (evb_position_compare(at, feed->expected) >= 0)
-        return;
+    evb_feed_on_loss(feed);
     group->announce.has_new_loss = true;
     int64_t to_ms = evb_recovery_gap_end_ms(evb_redis_recovery(group->all->redis));
     evb_recover_gap(group->all->bus, &(struct evb_gap){EVB_LOSS_ROLLED_BACK, EVB_GROUP_ROLLED_BACK,
-                                                       (int64_t)at.ms, to_ms, -1, group->type});
+                                                       from_ms, to_ms, -1, group->type});
 }
 
 static void take_reply(struct evb_feed *feed, struct evb_reply *const item[], bool is_outdated)
@@ -61,8 +60,11 @@ static void take_reply(struct evb_feed *feed, struct evb_reply *const item[], bo
     struct evb_group *group = feed->group;
     struct evb_position at = {};
     evb_position_read(item[POSITION]->text, item[POSITION]->length, &at);
-    check_for_rollback(feed, at);
-    feed->expected = item[WAITING]->integer > 0 ? at : (struct evb_position){};
+    if (item[ROLLBACK]->integer >= 0 && !evb_position_is_none(feed->unverified))
+        report_rollback(feed, item[ROLLBACK]->integer);
+    feed->unverified = (struct evb_position){};
+    if (evb_position_compare(at, feed->waiting) >= 0) /* else a notice has overtaken the reply */
+        feed->waiting = item[WAITING]->integer > 0 ? at : (struct evb_position){};
     if (item[LOSSES]->length)
         report_loss(group, item[LOSSES]->text);
     if (!feed->known) {
@@ -83,13 +85,19 @@ static void on_reply(const struct evb_reply *reply, void *user)
     struct evb_feed *feed = group->feed;
     bool is_outdated = feed->call == EVB_FEED_OUTDATED;
     feed->call = EVB_FEED_IDLE;
-    if (evb_reply_fits(reply, "[$::$]"))
+    if (evb_reply_fits(reply, "[$:::$]"))
         take_reply(feed, reply->item, is_outdated);
     else if (reply)
         evb_group_error(group, "copying jobs to the group",
                         reply->kind == EVB_REPLY_ERROR ? reply->text
                                                        : "malformed reply of the script");
     evb_group_arm(group->all);
+}
+
+void evb_feed_verify(struct evb_feed *feed)
+{
+    if (evb_position_is_none(feed->unverified))
+        feed->unverified = feed->waiting;
 }
 
 void evb_feed_beat(struct evb_feed *feed)
@@ -99,13 +107,19 @@ void evb_feed_beat(struct evb_feed *feed)
         group->all->phase != EVB_GROUPS_RUNNING || evb_list_empty(&group->members))
         return;
 
+    char unverified[EVB_POSITION_TEXT] = "";
+    evb_feed_verify(feed);
+    if (!evb_position_is_none(feed->unverified))
+        evb_position_write(feed->unverified, unverified);
+
     const struct evb_group_wire *wire = &group->all->wire;
     char *const *keys = wire->stream->keys;
     struct evb_args args = {0};
     EVB_WORDS(&args.keys, group->name.key, feed->state, feed->line, keys[EVB_KEY_STATE],
               keys[EVB_KEY_GROUPS], keys[EVB_KEY_STREAM]);
     EVB_WORDS(&args.values, group->name.group, group->all->part->prefix, group->type, feed->option,
-              wire->control, group->all->part->inbox, EVB_NUMBER(wire->beat_ms * 3 / 2));
+              wire->control, group->all->part->inbox, EVB_NUMBER(wire->beat_ms * 3 / 2),
+              unverified);
     evb_timer_stop(&feed->pause);
     if (evb_group_run(group, EVB_SCRIPT_FEED, &args, on_reply))
         feed->call = EVB_FEED_CALLED;
@@ -125,7 +139,7 @@ void evb_feed_notice(struct evb_feed *feed)
 
 void evb_feed_on_loss(struct evb_feed *feed)
 {
-    feed->expected = (struct evb_position){};
+    feed->waiting = feed->unverified = (struct evb_position){};
 }
 
 /* ---- allocation; any thread ---- */

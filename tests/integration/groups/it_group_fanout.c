@@ -209,14 +209,21 @@ static int fail_job(evbus_sub *, evbus_event *, void *)
     return -1;
 }
 
-/* A new event moves the group past the lost jobs before its member returns. */
-START_TEST(a_rollback_of_waiting_jobs_is_reported_after_new_events)
+static int count_group_gap(evbus_sub *, evbus_event *gap, void *count)
 {
-    atomic_int is_held = 0;
+    *(atomic_int *)count += strstr(evbus_event_data(gap, nullptr), "order.*") != nullptr;
+    return 0;
+}
+
+/* The member is at a job that awaits its retry, and has seen none of the lost ones. With _i = 1,
+ * new events move the group past them before the member returns. */
+START_TEST(a_rollback_of_waiting_jobs_is_reported)
+{
+    atomic_int is_held = 0, pings = 0, group_gaps = 0;
     begin();
-    evbus *worker = server_bus(server, "redis.ping.interval", "100ms", "group.retry.delay", "1h",
-                               "reconnect.backoff.max", "100ms", nullptr);
-    bus_subscribe(worker, "evbus.gap", nullptr, handle_count, &gaps);
+    evbus *worker = open_as("app", "group.retry.delay", "1h");
+    bus_subscribe(worker, "evbus.gap", nullptr, count_group_gap, &group_gaps);
+    must_subscribe(worker, "ping", nullptr, handle_count, &pings);
     must_subscribe(worker, "order.*", ORDERED, fail_job, nullptr);
     evbus *bus = open_as("app", nullptr, nullptr);
     publish_range(bus, "order.new", 1, 1);
@@ -224,17 +231,17 @@ START_TEST(a_rollback_of_waiting_jobs_is_reported_after_new_events)
     server_command(server, "SAVE");
     publish_range(bus, "order.new", 2, 5);
     must_close(bus);
-    long long calls = server_calls(server, "evalsha");
-    EXPECT_SOON(server_calls(server, "evalsha") > calls + 20); /* some heartbeats */
+    server_command(server, "PUBLISH evbus:events:ping {}");
+    expect_count(&pings, 1, SOON); /* the worker has read all that Redis sent before */
 
     bus_hold_loop(worker, &is_held);
     restart_from_snapshot();
     bus = server_bus(server, nullptr);
     expect_connected(bus, SOON);
-    publish_range(bus, "order.new", 6, 6);
+    publish_range(bus, "order.new", 6, 5 + 6 * _i);
     must_close(bus);
     is_held = 0;
-    expect_count(&gaps, 1, SOON);
+    expect_count(&group_gaps, 1, SOON);
     bus_end(worker);
     server_free(server);
 }
@@ -271,7 +278,7 @@ int main(int argc, char **argv)
     suite_add(suite, nullptr, trimming_spares_the_jobs_of_a_group_that_lags, 120);
     suite_add(suite, nullptr, a_stray_member_leaves_the_key, 120);
     suite_add(suite, nullptr, a_member_names_its_missing_permission, 120);
-    suite_add(suite, nullptr, a_rollback_of_waiting_jobs_is_reported_after_new_events, 120);
+    suite_add_loop(suite, nullptr, a_rollback_of_waiting_jobs_is_reported, 120, 2);
     suite_add(suite, nullptr, a_group_that_a_rollback_removed_gets_the_later_jobs, 120);
     return suite_run(suite, argc, argv);
 }

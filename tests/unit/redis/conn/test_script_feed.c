@@ -3,9 +3,11 @@
 #include "fixtures/script.h"
 
 #define OWN "{\"node\":\"aaaaaaaaaaaaaaaa\",\"data\":1}"
-#define FEED(key, member)                                                                          \
+#define CALL(key, member, seen)                                                                    \
     run(EVB_SCRIPT_FEED, "6", "g", "f", "l", "t", "r", "s", "name", "p:", "a.*", key, "control",   \
-        member, "90000", NULL)
+        member, "90000", seen, NULL)
+#define FEED(key, member) CALL(key, member, "")
+#define VERIFY(seen)      CALL("none", "me", seen)
 
 /* The group is at 100-10. The history has lost 11 and 12, and has 13 and a bundle of 14 to 16. */
 static void fill(void)
@@ -52,6 +54,32 @@ START_TEST(an_unregistered_group_gets_no_position)
     server_command(server, "HSET r p:a.* name=1");
     FEED("none", "me");
     ck_assert_str_eq(ask("HGET f %s", "at"), "400-16");
+}
+END_TEST
+
+/* The history's entries are 300-13 and 400-16. */
+START_TEST(a_rollback_differs_from_trimming)
+{
+    static const struct {
+        const char *seen, *result;
+    } rows[] = {
+        {"300-13", "-1"},  {"400-15", "-1"}, /* stored, also within a bundle */
+        {"200-12", "-1"},                    /* trimmed */
+        {"500-17", "400"},                   /* beyond the end */
+        {"350-14", "300"}, {"200-13", "0"},  /* their numbers were reused */
+    };
+    fill();
+    server_command(server, "HSET f at 400-16");
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        char expected[40];
+        snprintf(expected, sizeof expected, "{400-16 0 0 %s }", rows[i].result);
+        ck_assert_str_eq(VERIFY(rows[i].seen), expected);
+    }
+
+    server_command(server, "DEL s");
+    ck_assert_str_eq(VERIFY("300-13"), "{400-16 0 0 -1 }"); /* the history has expired */
+    server_command(server, "XADD s 350-1 c p:a.b e %s", OWN);
+    ck_assert_str_eq(VERIFY("300-13"), "{400-16 0 0 -1 }"); /* and its numbers have restarted */
 }
 END_TEST
 
@@ -155,6 +183,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(tests, only_the_member_with_the_lease_sets_the_key, 0, 2);
     tcase_add_test(tests, a_member_renews_the_hold_of_a_group_that_lags);
     tcase_add_test(tests, an_unregistered_group_gets_no_position);
+    tcase_add_test(tests, a_rollback_differs_from_trimming);
     tcase_add_test(tests, entries_are_settled_in_any_order);
     tcase_add_test(tests, an_entry_of_another_member_keeps_its_key);
     tcase_add_test(tests, renewal_leaves_an_entry_to_the_member_that_took_it_over);
