@@ -81,8 +81,9 @@ linked() { # man(1) finds every function: by its page's own name, or by a link
 }
 
 # A function that HISTORY does not name belongs to the sentence that names none, such as "The others were added in".
+# Without such a sentence, it is from 0.1.0.
 releases_named() { # NAME RELEASE
-    awk 'FNR == 1 { count = 0 }
+    awk 'FNR == 1 { count = 0; others[FILENAME] = "0.1.0" }
         /^\.Sh/ { section = $2 }
         section == "SYNOPSIS" && $1 == ".Fo" { page[$2] = FILENAME }
         section == "HISTORY" && $1 == ".Fn" { named[++count] = $2 }
@@ -101,7 +102,7 @@ releases_agree() {
             if (sub(/;$/, "")) wanted[$1] = version
             next
         }
-        $2 == "" || ($1 in wanted && $2 !~ "^" wanted[$1] "$") {
+        $1 in wanted && $2 !~ "^" wanted[$1] "$" {
             print $1 ": HISTORY says \"" $2 "\", and lib/libevbus.map \"" wanted[$1] "\""
             bad = 1
         }
