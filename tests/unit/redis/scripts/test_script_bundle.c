@@ -167,6 +167,30 @@ START_TEST(trims_by_events)
 }
 END_TEST
 
+/* The limit trims only the copied events, until the group's hold is gone. */
+START_TEST(keeps_bundles_that_a_group_has_yet_to_copy)
+{
+    enum { MOST = 64, COPIED = MOST / 2, EVENTS = 3 * MOST };
+    server_command(server, "CONFIG SET stream-node-max-entries 1");
+    FENCE("3600000");
+    int first = 1;
+    for (; first <= COPIED; first += EACH)
+        append(first, EVB_NUMBER(MOST), "100000000");
+    run(EVB_SCRIPT_HOLD, "3", "s", "t", "l", "group g:a", ask("HGET t last", NULL), "", "0", "",
+        NULL);
+    server_command(server, "HSET t owed %s", "0 0");
+
+    for (; first <= EVENTS; first += EACH)
+        append(first, EVB_NUMBER(MOST), "100000000");
+    ck_assert_int_eq(server_command(server, "XLEN s"), (EVENTS - COPIED) / EACH);
+
+    server_command(server, "HDEL t %s", "hold group g:a");
+    server_command(server, "HSET t owed %s", "0 0");
+    append(first, EVB_NUMBER(MOST), "100000000");
+    ck_assert_int_eq(server_command(server, "XLEN s"), MOST / EACH);
+}
+END_TEST
+
 START_TEST(trims_more_than_one_xtrim_removes_by_default)
 {
     /* By default, XTRIM ~ removes at most 100 times this many entries. */
@@ -278,6 +302,7 @@ int main(int argc, char **argv)
     tcase_add_test(tc, read_from_any_place);
     tcase_add_test(tc, read_back);
     tcase_add_test(tc, trims_by_events);
+    tcase_add_test(tc, keeps_bundles_that_a_group_has_yet_to_copy);
     tcase_add_loop_test(tc, trims_more_than_one_xtrim_removes_by_default, 0, 2);
     tcase_add_test(tc, trims_by_bytes);
     tcase_add_test(tc, deleted);
