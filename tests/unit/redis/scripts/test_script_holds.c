@@ -1,5 +1,6 @@
 /* test_script_holds.c - how far append.lua spares unread events beyond a default size or count,
- * with small limits that are marked as defaults; on a real redis-server. */
+ * and how far refused writes shrink the history. With small limits that are marked as defaults; on
+ * a real redis-server. */
 #include "base/list.h"
 #include "fixtures/script.h"
 #include "harness/soon.h"
@@ -18,17 +19,22 @@ static const struct {
 
 static int published;
 
-static void add(int row, int count)
+/* False if Redis refuses the event. */
+static bool append(const char *max_events, const char *max_bytes)
 {
     static char event[BYTES + 1];
     memset(event, 'x', BYTES);
-    while (count--) {
-        run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", published ? "1" : "0",
-            EVB_NUMBER(published + 1), "0", "86400000", limits[row].max_events,
-            limits[row].max_bytes, "a", event, NULL);
-        ck_assert_msg(*story == '{', "%s", story);
-        published++;
-    }
+    run(EVB_SCRIPT_APPEND, "5", "s", "t", "m", "l", "g", published ? "1" : "0",
+        EVB_NUMBER(published + 1), "0", "86400000", max_events, max_bytes, "a", event, NULL);
+    bool is_accepted = *story == '{';
+    published += is_accepted;
+    return is_accepted;
+}
+
+static void add(int row, int count)
+{
+    while (count--)
+        ck_assert_msg(append(limits[row].max_events, limits[row].max_bytes), "%s", story);
 }
 
 static void hold_at_the_end(void)
@@ -133,6 +139,34 @@ START_TEST(trimming_works_in_steps)
 }
 END_TEST
 
+static void refuse(const char *max_bytes, int count)
+{
+    while (count--)
+        ck_assert_msg(!append("+1000000", max_bytes) && strstr(story, "OOM"), "%s", story);
+}
+
+/* The history keeps a quarter of its largest refused size, or 8 MiB if that is more. A partition
+ * with less than the default size of 256 MiB keeps its share of the 8 MiB. */
+START_TEST(hidden_maxmemory_shrinks_the_history_to_a_floor)
+{
+    enum { EVENTS = 640 };
+    static const struct {
+        const char *max_bytes;
+        int kept;
+    } rows[] = {{"+4194304", EVENTS / 4}, {"+33554432", MIB / 3272}};
+    published = 0;
+    ck_assert_int_eq(server_command(server, "ACL SETUSER default -info"), 0);
+    while (published < EVENTS)
+        ck_assert_msg(append("+1000000", rows[_i].max_bytes), "%s", story);
+    ck_assert_int_eq(server_command(server, "CONFIG SET maxmemory 1"), 0);
+
+    refuse(rows[_i].max_bytes, 1);
+    expect_about(EVENTS * 3 / 4);
+    refuse(rows[_i].max_bytes, 20);
+    expect_about(rows[_i].kept);
+}
+END_TEST
+
 /* Without maxmemory, two groups share the size in the arguments, which is 1 GiB for a bus. */
 START_TEST(largest_abandoned_group_yields_to_the_shared_size)
 {
@@ -156,6 +190,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, guest_limits_a_history_that_only_holds_keep, 60, 2);
     suite_add_loop(suite, NULL, no_limit_trims_an_attended_copy, 60, EVB_COUNT(limits));
     suite_add_loop(suite, NULL, trimming_works_in_steps, 60, 2);
+    suite_add_loop(suite, NULL, hidden_maxmemory_shrinks_the_history_to_a_floor, 60, 2);
     suite_add_loop(suite, NULL, largest_abandoned_group_yields_to_the_shared_size, 60, 2);
     return suite_run(suite, argc, argv);
 }
