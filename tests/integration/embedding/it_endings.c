@@ -185,10 +185,26 @@ static void need(bool condition)
         _exit(SETUP_FAILED);
 }
 
+/* Returns the child's status. With a long close.timeout, an exit that cannot send would hang. */
+static int await_end(pid_t pid)
+{
+    enum { EXIT_MS = 10000 };
+    int status;
+    pid_t ended;
+    for (struct wait wait = wait_for(EXIT_MS); (ended = waitpid(pid, &status, WNOHANG)) == 0;) {
+        if (!wait_more(&wait)) {
+            kill(pid, SIGKILL);
+            ck_abort_msg("the child has not ended: exit() was not reached, or cannot send the "
+                         "outbox. In a handler on the loop, base/nested.c must run that loop");
+        }
+    }
+    ck_assert_int_eq(ended, pid);
+    return status;
+}
+
 /* `run` gets an open bus, and may call exit() itself. */
 static void expect_exit(void (*run)(void), const char *close_timeout)
 {
-    int status;
     evbus_config *config =
         server_config(server, "close.timeout", close_timeout, "lease.ttl", "1s", NULL);
     pid_t pid = fork();
@@ -202,7 +218,7 @@ static void expect_exit(void (*run)(void), const char *close_timeout)
     }
 
     evbus_config_free(config);
-    ck_assert_int_eq(waitpid(pid, &status, 0), pid);
+    int status = await_end(pid);
     ck_assert_msg(WIFEXITED(status) && WEXITSTATUS(status) == STATUS, "status %x", status);
 }
 
