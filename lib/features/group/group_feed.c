@@ -137,6 +137,18 @@ void evb_feed_notice(struct evb_feed *feed)
     evb_feed_beat(feed);
 }
 
+void evb_feed_resign(const struct evb_feed *feed)
+{
+    const struct evb_group *group = feed->group;
+    if (!feed->key || !evb_group_is_ready(group->all))
+        return;
+
+    struct evb_args args = {};
+    EVB_WORDS(&args.keys, group->name.key, feed->state);
+    EVB_WORDS(&args.values, group->all->part->inbox, group->all->wire.control);
+    evb_redis_run(group->all->redis, EVB_SCRIPT_RESIGN, &args, evb_redis_ignore, nullptr);
+}
+
 void evb_feed_on_loss(struct evb_feed *feed)
 {
     feed->waiting = feed->unverified = (struct evb_position){};

@@ -215,8 +215,9 @@ static int count_group_gap(evbus_sub *, evbus_event *gap, void *count)
     return 0;
 }
 
-/* The member is at a job that awaits its retry, and has seen none of the lost ones. With _i = 1,
- * new events move the group past them before the member returns. */
+/* The member is at a job that awaits its retry, and has seen none of the lost ones. With _i & 1,
+ * new events move the group past them before the member returns. With _i & 2, it has just replaced
+ * another member. */
 START_TEST(a_rollback_of_waiting_jobs_is_reported)
 {
     atomic_int is_held = 0, pings = 0, group_gaps = 0;
@@ -224,7 +225,12 @@ START_TEST(a_rollback_of_waiting_jobs_is_reported)
     evbus *worker = open_as("app", "group.retry.delay", "1h");
     bus_subscribe(worker, "evbus.gap", nullptr, count_group_gap, &group_gaps);
     must_subscribe(worker, "ping", nullptr, handle_count, &pings);
+    evbus *predecessor = open_as("app", nullptr, nullptr);
+    if (_i & 2)
+        must_subscribe(predecessor, "order.*", ORDERED, fail_job, nullptr);
     must_subscribe(worker, "order.*", ORDERED, fail_job, nullptr);
+    must_close(predecessor);
+    EXPECT_SOON(server_command(server, "HEXISTS " STATE " by") == 1);
     evbus *bus = open_as("app", nullptr, nullptr);
     publish_range(bus, "order.new", 1, 1);
     EXPECT_SOON(server_command(server, "ZCARD evbus:retry:{0}:g:evbus:events:order.*") == 1);
@@ -238,7 +244,7 @@ START_TEST(a_rollback_of_waiting_jobs_is_reported)
     restart_from_snapshot();
     bus = server_bus(server, nullptr);
     expect_connected(bus, SOON);
-    publish_range(bus, "order.new", 6, 5 + 6 * _i);
+    publish_range(bus, "order.new", 6, _i & 1 ? 11 : 5);
     must_close(bus);
     is_held = 0;
     expect_count(&group_gaps, 1, SOON);
@@ -278,7 +284,7 @@ int main(int argc, char **argv)
     suite_add(suite, nullptr, trimming_spares_the_jobs_of_a_group_that_lags, 120);
     suite_add(suite, nullptr, a_stray_member_leaves_the_key, 120);
     suite_add(suite, nullptr, a_member_names_its_missing_permission, 120);
-    suite_add_loop(suite, nullptr, a_rollback_of_waiting_jobs_is_reported, 120, 2);
+    suite_add_loop(suite, nullptr, a_rollback_of_waiting_jobs_is_reported, 120, 4);
     suite_add(suite, nullptr, a_group_that_a_rollback_removed_gets_the_later_jobs, 120);
     return suite_run(suite, argc, argv);
 }
