@@ -15,7 +15,7 @@ from logs import STALL_SECONDS, Call, Event, Failover, Process, Run, Span, Subsc
 from rules_shared import repeated_calls
 
 WAIT_SECONDS = 3  # from a member's reconnect to its first lookup
-RESENDING_SECONDS = 15  # by which a worker that is still resending can delay that
+RESENDING_SECONDS = 15  # from its own reconnect, for which a worker that is still resending can delay that
 LISTING_SECONDS = 0.7  # for a few round trips of the slow link
 
 
@@ -73,7 +73,7 @@ def is_listed(run: Run, finished: Call, member: Process, failover: Failover) -> 
         return False
     listed = listed_by(run, worker, failover)
     lookup = max(resent, first_lookup(member, failover))
-    if back + LISTING_SECONDS > lookup or listed > lookup + RESENDING_SECONDS:
+    if back + LISTING_SECONDS > lookup or listed > max(lookup, back + RESENDING_SECONDS):
         return False
     if finished.follow_ups and listed - finished.begin > window_of(worker) - WINDOW_MARGIN:
         return False

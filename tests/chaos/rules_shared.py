@@ -215,7 +215,7 @@ def checkpoint_problem(run: Run, team: list[Subscription], previous: Call, call:
         saveable = max(saveable, held_until(team, previous))
     lapses = []
     # Saving the checkpoint again needs the lease. A holder that has lost it still finishes what it had received.
-    if overlaps(rollback_spans(run, PREFETCH_SECONDS), previous.begin, call.begin):
+    if overlaps(rollback_spans(run, PREFETCH_SECONDS) + run.outages, previous.begin, call.begin):
         lapses = without_lease(previous.sub)
         troubles += lapses
     if holder.closed < inf and holder.closing < replaced and \

@@ -591,6 +591,8 @@ RESENDING_CASES: list[tuple[str, list[str], str]] = [
      "finished-stays-finished"),
     ("its follow-up is in the window", FOLLOWED, "finished-stays-finished"),
     ("its follow-up has left the window", FOLLOWED + ["w.1 0 setting failover.window 3s"], ""),
+    ("its worker resends for 14 seconds", FOLLOWED + ["journal 17.1 stored w.1:1 21000-4"], "finished-stays-finished"),
+    ("its worker resends for 16 seconds", FOLLOWED + ["journal 17.1 stored w.1:1 23000-4"], ""),
     ("its follow-up is unstored", UNSTORED + MAILED, ""),
     ("a sharded pattern has received it", UNSTORED + MAILED + ["journal 0 partition s 1", gap(4, 6, "unkept")], ""),
     ("there is no sharding", UNSTORED + MAILED + [gap(4, 6, "unkept")], "gaps-have-a-cause"),
@@ -762,6 +764,8 @@ CASES: list[tuple[str, list[str], str]] = [
     ("a leader kept losing its lease", LEADER_REPEATS + [
         gained(3.5, 7, "lost"), gained(4, 7), gained(6, 7, "lost"), gained(6.1, 7), gained(7.8, 7, "lost")], ""),
     ("a durable finishes an event after a rollback took its lease", LOST_NAME + [NAME_IN_USE], ""),
+    ("an outage took its lease", ["journal 2.15 outage", "journal 3.1 repaired", NAME_IN_USE] +
+     call("d.1", 9, "durable", 2), ""),
     ("it still had the lease", LOST_NAME, "checkpoint-duplicates"),
     ("a group repeats", call("d.1", 5, "group", 2), "work-duplicates"),
     ("a group repeats after a kill", killed("c.1", 3.6) + call("d.1", 5, "group", 2), ""),
