@@ -150,12 +150,14 @@ const routes = {
     'GET /': file('index.html', 'text/html'),
     'GET /style.css': file('style.css', 'text/css'),
     'GET /page.js': file('page.js', 'text/javascript'),
+    'GET /notice.js': file('notice.js', 'text/javascript'),
     'GET /follow.js': file('follow.js', 'text/javascript'),
     'GET /session': describeSession,
     'GET /bus-token': withLogin(signToken),
     'GET /messages': withLogin(listMessages),
     'POST /messages': withLogin(sendMessage),
     'GET /bus/events': forwardToGateway,
+    'GET /bus/health/ready': forwardToGateway,
 };
 
 /** @type {Route} */

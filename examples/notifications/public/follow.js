@@ -6,6 +6,7 @@ const GATEWAY_PATH = '/bus'; // where your proxy serves the gateway
 
 const QUIET_MS = 20000; // the gateway's heartbeat comes every 15 seconds
 const ANSWER_MS = 25000; // a connection that stays quiet for this much longer is dead
+const PROXY_MS = 500; // a proxy that answers for an unreachable gateway ends its stream within this time
 const STABLE_MS = 10000; // a connection that lasts this long resets the retry delay
 const RETRY_FIRST_MS = 3000;
 const RETRY_MAX_MS = 30000;
@@ -25,25 +26,27 @@ const RETRY_MAX_MS = 30000;
  * @property {AbortSignal} [signal] stops following
  * @property {(isConnected: boolean) => void} [onConnection] is called when the gateway has answered, and when that
  *     connection has ended
+ * @property {() => void} [onLoggedOut] is called whenever the request for a token gets status 401; retries continue
  */
 /**
  * @typedef {object} Attempt one connection, as stayConnected() controls it
  * @property {AbortSignal} signal is aborted when the connection must close
  * @property {() => void} retry reports that the connection has ended
  * @property {(ping?: () => void) => void} alive reports an opening or a message; `ping` asks a quiet gateway for another
- * @property {() => void} confirm reports a message from the gateway, because a proxy can also open a stream
+ * @property {() => void} confirm reports that the gateway has answered, because a proxy can also open a stream
  * @property {() => void} unwatch reports that the connection has no heartbeat, until the next alive()
  */
 
 /**
  * @param {AbortSignal} [signal]
+ * @param {() => void} [onLoggedOut]
  * @returns {Promise<string>} empty if the application is unreachable, or the user is logged out
  */
-export function fetchToken(signal) {
-    return fetch(TOKEN_PATH, { cache: 'no-store', signal })
-        .then((response) => response.ok ? response.text() : '')
-        .then((token) => token.trim())
-        .catch(() => '');
+export async function fetchToken(signal, onLoggedOut) {
+    const response = await fetch(TOKEN_PATH, { cache: 'no-store', signal }).catch(() => undefined);
+    if (response?.status === 401)
+        onLoggedOut?.();
+    return response?.ok ? response.text().then((token) => token.trim(), () => '') : '';
 }
 
 /**
@@ -71,7 +74,7 @@ function retryDelay(failures) {
  * @param {(token: string, attempt: Attempt) => void} open
  * @param {Options} [options]
  */
-async function stayConnected(open, { signal: stop, onConnection } = {}) {
+async function stayConnected(open, { signal: stop, onConnection, onLoggedOut } = {}) {
     let current = new AbortController();
     let failures = 0;
     let isConnected = false;
@@ -126,7 +129,7 @@ async function stayConnected(open, { signal: stop, onConnection } = {}) {
         const { signal } = current;
 
         schedule(ANSWER_MS, retry); // the request for a token can hang too
-        const token = await fetchToken(signal);
+        const token = await fetchToken(signal, onLoggedOut);
         if (signal.aborted)
             return;
         if (!token)
@@ -177,7 +180,15 @@ export function follow(type, show, reload, options = {}) {
                 reload(); // on a bus without history, each connection starts with an empty position
         }
 
+        // On a quiet bus, a resumed stream has no message until the next heartbeat.
+        function confirmIfItStaysOpen() {
+            const timer = setTimeout(confirm, PROXY_MS);
+            signal.addEventListener('abort', () => clearTimeout(timer));
+        }
+
         on('open', () => alive());
+        if (lastEventId)
+            on('open', confirmIfItStaysOpen);
         on('refused', savePosition); // the stream continues once Redis allows it
         on('position', savePosition);
         on('message', savePosition);

@@ -1,12 +1,13 @@
 // page.js - the page: a stand-in login, a form, and a feed for each of the user's two event types.
 import { follow } from './follow.js';
+import { askForLogin, watchConnection, watchRedis } from './notice.js';
 
-/** @typedef {{id: string, timestamp: string, from: string, text: string}} Message */
+/** @typedef {{id: string, timestamp: string, from?: string, text?: string}} Message */
 /** @typedef {{id: number, name: string}} User */
 
 const FEED_EVENTS_MAX = 50;
 const RETRY_MS = 3000;
-const RECONNECT_MS = 5000; // a stream whose token has expired is back within this time
+const SEND_TIMEOUT_MS = 10000;
 
 /** @param {string} selector */
 const find = (selector) => /** @type {HTMLElement} */ (document.querySelector(selector));
@@ -25,7 +26,7 @@ function element(tag, ...children) {
 /** @param {Message} message */
 function listItem({ timestamp, from, text }) {
     const time = new Date(timestamp).toLocaleTimeString();
-    const item = element('li', element('p', text), element('small', `${from}, ${time}`));
+    const item = element('li', element('p', text ?? ''), element('small', from ? `${from}, ${time}` : time));
     item.dataset.timestamp = timestamp;
     return item;
 }
@@ -40,27 +41,6 @@ async function fetchMessages(type) {
     if (!response.ok)
         throw new Error(`status ${response.status}`);
     return response.json();
-}
-
-/**
- * Shows a notice while a stream is disconnected, which it is at first.
- * @param {HTMLElement} notice
- * @returns {(isConnected: boolean) => void}
- */
-function watchConnection(notice) {
-    /** @type {ReturnType<typeof setTimeout> | undefined} */
-    let timer;
-
-    /** @param {boolean} isConnected */
-    function onConnection(isConnected) {
-        clearTimeout(timer);
-        notice.hidden = true;
-        if (!isConnected)
-            timer = setTimeout(() => { notice.hidden = false; }, RECONNECT_MS);
-    }
-
-    onConnection(false);
-    return onConnection;
 }
 
 /**
@@ -99,10 +79,10 @@ function startFeed(section, type) {
 
     reload(); // follow() calls it only once the gateway answers
 
-    // An event from "evbus pub" may have no id or timestamp in its data. Logging in reloads this page, so it needs no
-    // signal to stop the stream, as a single-page application does.
+    // An event from "evbus pub" may have no id, timestamp or sender in its data. Logging in reloads this page, so it
+    // needs no signal to stop the stream, as a single-page application does.
     follow(type, ({ eventId, timestamp, data }) => show({ id: eventId, timestamp, ...data }), reload,
-        { onConnection: watchConnection(find(`${section} .offline`)) });
+        { onConnection: watchConnection(type), onLoggedOut: askForLogin });
 }
 
 /** @type {{id: string, to: string, text: string} | undefined} keeps its id for another attempt, so it is stored once */
@@ -115,18 +95,24 @@ async function send(event) {
     if (!unconfirmed || unconfirmed.to !== to.value || unconfirmed.text !== text.value)
         unconfirmed = { id: window.crypto.randomUUID(), to: to.value, text: text.value };
     const body = new URLSearchParams(unconfirmed);
+    const signal = AbortSignal.timeout(SEND_TIMEOUT_MS);
     const sent = text.value;
 
     button.disabled = true;
+    result.value = 'Sending…';
     try {
-        const response = await fetch('/messages', { method: 'POST', body });
+        const response = await fetch('/messages', { method: 'POST', body, signal });
         result.value = response.status < 500 ? await response.text() : 'The server could not confirm the message. Try again.';
+        if (response.status === 401)
+            askForLogin();
         if (response.ok)
             unconfirmed = undefined;
         if (response.ok && text.value === sent) // else the user has begun the next message
             text.value = '';
     } catch {
-        result.value = 'The application is unreachable. Try again.';
+        result.value = signal.aborted
+            ? 'The application has not answered. Try again: the message will not be sent twice.'
+            : 'The application is unreachable. Try again.';
     }
     button.disabled = false;
 }
@@ -152,8 +138,10 @@ find('nav').append(...users.filter(({ id }) => id !== user?.id).map(loginButton)
 if (user) {
     document.title = find('h1').textContent = `Notifications for ${user.name}`;
     find('select').append(...users.map(({ id, name }) => new Option(name, String(id))));
+    find('#logged-out').append(loginButton(user));
     find('form').onsubmit = send;
     find('main').hidden = false;
     startFeed('#own', `user.${user.id}`);
     startFeed('#news', 'news');
+    watchRedis();
 }
