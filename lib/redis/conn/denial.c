@@ -92,12 +92,21 @@ static const char *name_command(const char *error, enum evb_script script, struc
     return add_commands(out, line_of(script, line)) ? out->data : error;
 }
 
+/* For any refusal but that of a key. */
+static const char *name_other_rule(const char *error, enum evb_script script, struct evb_buf *out)
+{
+    if (!evb_error_is(error, EVB_ERROR_DATABASE))
+        return name_command(error, script, out);
+    evb_buf_printf(out, "%s: %s", evb_database_denied, EVB_REMEDY(error, NULL));
+    return out->data;
+}
+
 const char *evb_denial_of_call(const char *error, enum evb_script script, const char *words,
                                char out[EVB_DENIAL_TEXT])
 {
     struct evb_buf text = {.data = out, .room = EVB_DENIAL_TEXT, .fixed = true};
     if (!evb_error_is(error, EVB_ERROR_KEY))
-        return name_command(error, script, &text);
+        return name_other_rule(error, script, &text);
     evb_buf_printf(&text, "%s: the user needs", evb_key_denied);
     return add_keys(&text, words) ? out : error;
 }
@@ -107,7 +116,7 @@ const char *evb_denial_of_script(const char *error, enum evb_script script, cons
 {
     struct evb_buf text = {.data = out, .room = EVB_DENIAL_TEXT, .fixed = true};
     if (!evb_error_is(error, EVB_ERROR_KEY))
-        return name_command(error, script, &text);
+        return name_other_rule(error, script, &text);
     evb_buf_printf(&text, "%s: the user needs ~%.*s*", evb_key_denied, LISTED_BYTES, key_prefix);
     return out;
 }

@@ -1,6 +1,6 @@
 /*
- * denial.h - names the key or command for which Redis's ACL refused a script call. Redis names no
- * key, and before 7.2 no command that a script calls. Pure; any thread.
+ * denial.h - names the key, command or database for which Redis's ACL refused a script call. Redis
+ * names no key, and before 7.2 no command that a script calls. Pure; any thread.
  */
 #ifndef EVB_REDIS_DENIAL_H
 #define EVB_REDIS_DENIAL_H

@@ -7,6 +7,7 @@
 
 const char evb_key_denied[] = "NOPERM a key is denied";
 const char evb_command_denied[] = "ACL failure in script";
+const char evb_database_denied[] = "NOPERM No permissions to access database"; /* Valkey 9.1 */
 
 static const char raise_quota[] = "raise the provider's quota";
 
@@ -35,6 +36,8 @@ static const struct row {
     {"NOPERM this user has no permissions to access one of the keys", KEY, NULL}, /* up to 7.0 */
     {"NOPERM No permissions to access a key", KEY, NULL},
     {evb_key_denied, KEY, NULL},
+    {evb_database_denied, EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN | EVB_ERROR_DATABASE,
+     "the user needs a db= rule that includes redis.db"},
     {"NOPERM", EVB_ERROR_PERMISSION | EVB_ERROR_NOT_RUN, NULL},
     {"The user executing the script", EVB_ERROR_PERMISSION, NULL}, /* up to 7.0 */
     {evb_command_denied, EVB_ERROR_PERMISSION, NULL},
@@ -142,7 +145,7 @@ enum evb_right evb_error_right(const char *error)
 const char *evb_error_remedy(const char *error, const char *command, char out[EVB_RIGHT_TEXT])
 {
     const struct row *row = row_of(error);
-    if (!command || !(row->is & EVB_ERROR_DENIED))
+    if (!command || row->remedy || !(row->is & EVB_ERROR_DENIED))
         return row->remedy ? row->remedy : "see the server's log";
     enum evb_right right = row->is & EVB_ERROR_MISSING ? EVB_RIGHT_MISSING : EVB_RIGHT_COMMAND;
     evb_acl_name(out, EVB_RIGHT_TEXT, &(struct evb_need){.right = right, .command = command});

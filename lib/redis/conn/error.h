@@ -34,6 +34,7 @@ enum {
     EVB_ERROR_PROTECTED = 1 << 21, /* protected mode */
     EVB_ERROR_LOADING = 1 << 22,
     EVB_ERROR_TOO_LARGE = 1 << 23, /* an argument; the server closes the connection */
+    EVB_ERROR_DATABASE = 1 << 24,  /* the user may not use the database */
 
     EVB_ERROR_LOGIN = EVB_ERROR_NO_LOGIN | EVB_ERROR_BAD_LOGIN,
     EVB_ERROR_DENIED = EVB_ERROR_PERMISSION | EVB_ERROR_MISSING, /* until an operator acts */
@@ -47,7 +48,7 @@ enum {
 enum { EVB_RETRY_MS = 100, EVB_RETRY_SLOW_MS = 1000, EVB_DENIED_HOLD_MS = 3000 };
 
 /* How the errors of denial.h begin. */
-extern const char evb_key_denied[], evb_command_denied[];
+extern const char evb_key_denied[], evb_command_denied[], evb_database_denied[];
 
 bool evb_error_is(const char *error, unsigned any_of);
 /* Is it the error NOGROUP for this stream? */

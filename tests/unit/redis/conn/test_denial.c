@@ -46,6 +46,16 @@ START_TEST(many_or_long_keys_become_their_prefix)
 }
 END_TEST
 
+START_TEST(database_is_named_by_its_setting)
+{
+    static const char error[] = "NOPERM No permissions to access database";
+    const char *named = _i ? of_keys(error, (const char *const[]){"p:a"}, 1)
+                           : evb_denial_of_script(error, EVB_SCRIPT_APPEND, "p:", out);
+    ck_assert_ptr_nonnull(strstr(named, "redis.db"));
+    ck_assert(evb_error_is(named, EVB_ERROR_DATABASE) && evb_error_is(named, EVB_ERROR_NOT_RUN));
+}
+END_TEST
+
 /* As Redis counts it: the head is the first line. */
 static int line_with(enum evb_script script, const char *text)
 {
@@ -110,6 +120,7 @@ int main(int argc, char **argv)
     TCase *tests = tcase_create("denial");
     tcase_add_loop_test(tests, few_keys_are_listed, 0, EVB_COUNT(key_errors));
     tcase_add_test(tests, many_or_long_keys_become_their_prefix);
+    tcase_add_loop_test(tests, database_is_named_by_its_setting, 0, 2);
     tcase_add_loop_test(tests, command_is_read_from_the_failing_line, 0, 2);
     tcase_add_loop_test(tests, other_errors_stay, 0, EVB_COUNT(unchanged));
     tcase_add_test(tests, call_without_keys_stays);

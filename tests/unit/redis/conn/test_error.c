@@ -113,6 +113,8 @@ static const struct {
     int code;
 } remedies[] = {
     {"NOPERM x", "the user needs +wait", EVBUS_EDENIED},
+    {"NOPERM No permissions to access database", "the user needs a db= rule that includes redis.db",
+     EVBUS_EDENIED},
     {"ERR unknown command 'WAIT'", "the server has no WAIT", EVBUS_ENOTSUP},
     {"NOAUTH x", "set redis.password", EVBUS_EAUTH},
     {NO_MEMORY, "raise maxmemory", EVBUS_EAWAY},
