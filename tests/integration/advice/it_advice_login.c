@@ -2,6 +2,7 @@
 #include "harness/must.h"
 #include "fixtures/advice.h"
 #include "harness/cluster.h"
+#include "harness/log.h"
 
 START_TEST(port_variable_redirects_the_password)
 {
@@ -208,14 +209,78 @@ START_TEST(doctor_demands_no_unused_command)
 }
 END_TEST
 
-START_TEST(doctor_checks_permissions_in_the_selected_database)
+/* The user app may use only database 1. NULL: the test is skipped. */
+static struct server *start_with_one_database(void)
 {
     struct server *server = server_start_tcp("user app on >x ~* &* +@all");
-    if (server_command(server, "ACL SETUSER app db=1") < 0)
+    if (server_command(server, "ACL SETUSER app db=1") < 0) {
         suite_skip("only Valkey 9.1 and later limit a user to databases");
-    else
-        expect_no_text(DOCTOR(0, "-q", "-u", text_of("redis://app:x@127.0.0.1:%d/1", server->port)),
-                       "permissions");
+        server_free(server);
+        return NULL;
+    }
+    setenv("EVBUS_REDIS_URL", text_of("redis://app:x@127.0.0.1:%d", server->port), 1);
+    return server;
+}
+
+START_TEST(doctor_checks_permissions_in_the_selected_database)
+{
+    struct server *server = start_with_one_database();
+    if (!server)
+        return;
+    setenv("EVBUS_REDIS_DB", "1", 1);
+    expect_no_text(DOCTOR(0, "-q"), "the user app");
+
+    ck_assert_int_eq(server_command(server, "ACL SETUSER app -select"), 0);
+    expect_bus("the user needs +select");
+    expect_text(DOCTOR(REFUSED, "-q"), "ACL SETUSER app +select");
+    expect_no_text(output, "redis.db");
+    expect_no_text(output, "+eval");
+    server_free(server);
+}
+END_TEST
+
+/* A bus does not select database 0, so it connects, and is denied only the commands with keys. */
+START_TEST(denied_database_is_named)
+{
+    struct server *server = start_with_one_database();
+    if (!server)
+        return;
+    bool is_selected = _i % 2;
+    const char *number = is_selected ? "2" : "0";
+    setenv("EVBUS_REDIS_DB", number, 1);
+    if (_i >= 2) /* without ACL DRYRUN, the doctor runs the commands */
+        ck_assert_int_eq(server_command(server, "ACL SETUSER app -acl"), 0);
+
+    expect_text(DOCTOR(REFUSED, "-q"), text_of("the user app may not use database %s", number));
+    expect_text(output,
+                is_selected ? "events do not reach other processes" : "the history, groups");
+    expect_text(output, "Set redis.db");
+    expect_no_text(output, "ACL SETUSER");
+    expect_no_text(DOCTOR(REFUSED, "order.paid"), "may run all");
+
+    log_clear();
+    log_watch(NULL);
+    evbus *bus = evbus_open_env(NULL, NULL);
+    if (is_selected) {
+        EXPECT_SOON(log_count("SELECT refused", "redis.db") > 0);
+    } else {
+        EXPECT_SOON(log_count("no history", "redis.db") > 0);
+        EXPECT_SOON(log_count("which types have groups", "redis.db") > 0);
+    }
+    ck_assert_int_eq(log_count("needs +"), 0);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
+START_TEST(denied_database_is_a_warning_without_history)
+{
+    struct server *server = start_with_one_database();
+    if (!server)
+        return;
+    setenv("EVBUS_HISTORY_ENABLED", "no", 1);
+    expect_working(evbus_open_env(NULL, "log.stderr=no"));
+    expect_text(DOCTOR(0, "-q"), "the user app may not use database 0");
     server_free(server);
 }
 END_TEST
@@ -232,5 +297,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, group_without_the_inbox_channel, 120, 2);
     suite_add_loop(suite, NULL, doctor_demands_no_unused_command, 120, EVB_COUNT(setups));
     suite_add(suite, NULL, doctor_checks_permissions_in_the_selected_database, 120);
+    suite_add_loop(suite, NULL, denied_database_is_named, 120, 4);
+    suite_add(suite, NULL, denied_database_is_a_warning_without_history, 120);
     return suite_run(suite, argc, argv);
 }

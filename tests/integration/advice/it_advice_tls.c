@@ -1,5 +1,6 @@
 /* it_advice_tls.c - the advice for a wrong scheme, and for refused certificates. */
 #include "fixtures/advice.h"
+#include "harness/cluster.h"
 
 static struct cert ca;
 static struct server *running; /* of start_tls() */
@@ -160,6 +161,78 @@ START_TEST(address_must_not_be_listed_as_a_name)
 }
 END_TEST
 
+static const struct {
+    const char *listed, *name;
+    bool matches;
+} server_names[] = {
+    {"DNS:db.shop.test", "db.shop.test.", true},
+    {"DNS:*.shop.test", "db.shop.test.", true},
+    {"DNS:db.shop.test", "cache.shop.test.", false},
+    {"DNS:d*.shop.test", "db.shop.test", false},
+};
+
+START_TEST(doctor_matches_names_as_the_bus_does)
+{
+    setenv("EVBUS_TLS_CA_FILE", ca.cert, 1);
+    setenv("EVBUS_TLS_SERVER_NAME", server_names[_i].name, 1);
+    start_tls(server_names[_i].listed, &ca);
+    if (server_names[_i].matches) {
+        expect_connection();
+        expect_text(DOCTOR(0, "order.paid"), "connected");
+    } else {
+        await_failure(evbus_open_env(NULL, "log.stderr=no"), EVBUS_ETLS);
+        expect_text(DOCTOR(REFUSED, "-q"), "the server's certificate is not for");
+    }
+}
+END_TEST
+
+/* The certificate lacks the node's endpoint, and has its announced host name. */
+START_TEST(announced_name_may_end_with_a_dot)
+{
+    if (server_is_redis_6()) {
+        suite_skip("nodes announce host names since Redis 7.0");
+        return;
+    }
+    struct cert_wish wish = {.name = "s", .alt = "IP:127.0.0.1,DNS:db.shop.test", .issuer = &ca};
+    struct cert cert = cert_make("node", wish);
+    struct cluster cluster = {};
+    cluster_start_tls(&cluster, 1, &cert, ca.cert);
+    ck_assert_int_eq(server_command(cluster.node[0], "CONFIG SET cluster-announce-ip localhost "
+                                                     "cluster-announce-hostname db.shop.test."),
+                     0);
+    setenv("EVBUS_REDIS_URL", text_of("rediss-cluster://127.0.0.1:%d", cluster.node[0]->tls_port),
+           1);
+    setenv("EVBUS_TLS_CA_FILE", ca.cert, 1);
+    program_set_patience();
+
+    expect_text(DOCTOR(0, "order.paid"), "localhost");
+    cluster_free(&cluster);
+}
+END_TEST
+
+/* In the second run, only the refusal of ACL WHOAMI names the user. */
+START_TEST(doctor_names_the_user_of_a_certificate)
+{
+    struct cert client = cert_make("client", (struct cert_wish){.name = "app", .issuer = &ca});
+    start_tls("IP:127.0.0.1", &ca);
+    if (server_command(running, "CONFIG SET tls-auth-clients yes tls-auth-clients-user CN") < 0) {
+        suite_skip("this server cannot log a client in by its certificate");
+        return;
+    }
+    const char *user = text_of("ACL SETUSER app on >x ~* &* +@all -xadd%s", _i ? " -acl" : "");
+    ck_assert_int_eq(server_command(running, user), 0);
+    setenv("EVBUS_TLS_CA_FILE", ca.cert, 1);
+    setenv("EVBUS_TLS_CERT_FILE", client.cert, 1);
+    setenv("EVBUS_TLS_KEY_FILE", client.key, 1);
+
+    expect_text(DOCTOR(REFUSED, "order.paid"), "authenticated as app\n");
+    expect_text(output, "ACL SETUSER app +xadd");
+
+    ck_assert_int_eq(server_command(running, "ACL SETUSER app +xadd"), 0);
+    expect_text(DOCTOR(0, "order.paid"), "the user app may run");
+}
+END_TEST
+
 START_TEST(expired_issuer_is_named_with_its_place)
 {
     struct cert_wish wish = {.name = "Old", .authority = true, .from_days = -9, .to_days = -1};
@@ -268,6 +341,9 @@ int main(int argc, char **argv)
     suite_add(suite, NULL, certificate_without_alt_name, 120);
     suite_add_loop(suite, NULL, client_certificate_for_servers, 120, 2);
     suite_add(suite, NULL, address_must_not_be_listed_as_a_name, 120);
+    suite_add_loop(suite, NULL, doctor_matches_names_as_the_bus_does, 120, EVB_COUNT(server_names));
+    suite_add(suite, NULL, announced_name_may_end_with_a_dot, 120);
+    suite_add_loop(suite, NULL, doctor_names_the_user_of_a_certificate, 120, 2);
     suite_add(suite, NULL, expired_issuer_is_named_with_its_place, 120);
     suite_add(suite, NULL, intermediate_ca, 120);
     suite_add(suite, NULL, unusable_ca_directory_is_explained, 120);

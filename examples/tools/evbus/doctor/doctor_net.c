@@ -385,6 +385,21 @@ static bool is_exposed(const struct doctor *doctor, const struct doctor_login *l
     return peer.any.sa_family == AF_INET6 && !IN6_IS_ADDR_LOOPBACK(&peer.v6.sin6_addr);
 }
 
+/* A server can log a client in by its certificate (tls-auth-clients-user). If that user may not run
+ * ACL WHOAMI, the refusal names it. */
+static void ask_user(struct doctor *doctor)
+{
+    static const char before[] = "NOPERM User ";
+    redisReply *reply = WIRE_ASK(&doctor->wire, "ACL", "WHOAMI");
+    if (reply_is_error(reply, before)) {
+        const char *name = reply->str + strlen(before);
+        snprintf(doctor->user, sizeof doctor->user, "%.*s", (int)strcspn(name, " "), name);
+    } else if (reply) {
+        copy_field(doctor->user, sizeof doctor->user, reply);
+    }
+    freeReplyObject(reply);
+}
+
 static bool sign_in(struct doctor *doctor, const struct doctor_login *login)
 {
     bool exposed = is_exposed(doctor, login);
@@ -405,6 +420,8 @@ static bool sign_in(struct doctor *doctor, const struct doctor_login *login)
     else if (!doctor_say_unready(doctor, "login", reply))
         say_refusal(doctor, login, reply);
     freeReplyObject(reply);
+    if (done && login->tls && !has_password(login))
+        ask_user(doctor);
     if (done && exposed)
         doctor_say(doctor, "login", DOCTOR_WARNING,
                    "authenticated as %s, and the password went over the network unencrypted\nUse "

@@ -134,6 +134,7 @@ struct trial {
     char barred[ROOM];         /* commands that scripts may not call */
     char unchecked[ROOM];      /* commands whose reply was neither a permission nor a refusal */
     bool type_refused;         /* the channel of an exact type, which publishing needs too */
+    bool database_refused;     /* that of redis.db */
     int checked;
 };
 
@@ -206,6 +207,11 @@ static bool has_claim_keys(const struct trial *trial)
     return strncmp(trial->claim, keys, strlen(keys)) != 0;
 }
 
+static bool selects_database(const struct doctor *doctor)
+{
+    return atoi(doctor_text(doctor, "redis.db")) != 0;
+}
+
 /* A refusal names a command, a key or a channel: "User app has no permissions to run the 'get'
  * command", "... to access the 'k' key", "... one of the channels used as arguments". The user's
  * name before that may be any word. */
@@ -221,6 +227,14 @@ static void take_refusal(struct trial *trial, const struct right *right, const c
         part = part == CLAIMS && has_claim_keys(trial) ? CLAIM_KEYS : KEYS;
     trial->type_refused |= part == CHANNELS && strcmp(right->rule, "+psubscribe") != 0;
     add_word(trial->missing[part], part == right->part ? right->rule : trial->rule[part]);
+}
+
+/* Valkey can limit a user to some databases. A bus sends no SELECT for database 0. With another
+ * number, a refusal of any other command only follows from a failed SELECT. */
+static void take_database_refusal(struct trial *trial, const struct right *right)
+{
+    if (strcmp(right->rule, "+select") == 0 || !selects_database(trial->doctor))
+        trial->database_refused = true;
 }
 
 /* Redis 6 does not have redis.acl_check_cmd(), and it needs +eval. Without an answer, +hget stands
@@ -255,7 +269,9 @@ static void take_reply(struct trial *trial, const struct right *right, const red
     bool dry = trial->user[0];
     const char *text = reply->str ? reply->str : "";
     trial->checked++;
-    if ((right->flags & LASTING) && !dry)
+    if (strstr(text, " permissions to access database"))
+        take_database_refusal(trial, right);
+    else if ((right->flags & LASTING) && !dry)
         take_script_reply(trial, right, reply);
     else if (reply_is_missing(reply) ||
              (dry && reply_is_error(reply, "") && strstr(text, "not found")))
@@ -294,7 +310,7 @@ static bool is_needed(const struct doctor *doctor, const struct right *right)
     if (strcmp(right->rule, "+client|tracking") == 0)
         return doctor_is_on(doctor, "history.enabled") && strcmp(doctor->mode, "cluster") != 0;
     if (strcmp(right->rule, "+select") == 0)
-        return atoi(doctor_text(doctor, "redis.db")) != 0;
+        return selects_database(doctor);
     if (right->part == CLUSTER)
         return doctor_text(doctor, "cluster.nodes")[0];
     if (right->part == SHARDING)
@@ -327,9 +343,8 @@ static void find_user(struct trial *trial)
  * is reported with the other permissions. */
 static void select_database(struct doctor *doctor)
 {
-    const char *number = doctor_text(doctor, "redis.db");
-    if (atoi(number) != 0)
-        freeReplyObject(WIRE_ASK(&doctor->wire, "SELECT", number));
+    if (selects_database(doctor))
+        freeReplyObject(WIRE_ASK(&doctor->wire, "SELECT", doctor_text(doctor, "redis.db")));
 }
 
 static void name_things(struct trial *trial)
@@ -455,6 +470,19 @@ static void say_missing(struct trial *trial, enum part part)
                    lost, user, user, rules);
 }
 
+/* A db= rule replaces the user's list of databases, so no command can simply add one. */
+static void say_database(struct doctor *doctor)
+{
+    const char *number = doctor_text(doctor, "redis.db");
+    enum part part = selects_database(doctor)                  ? EVENTS
+                     : doctor_is_on(doctor, "history.enabled") ? KEYS
+                                                               : COMFORT;
+    doctor_say(doctor, "rights", parts[part].state,
+               "%s: the user %s may not use database %s\nSet redis.db to a database in the user's "
+               "db= rule, or add %s to that rule; 'ACL LIST' shows it to an administrator",
+               parts[part].lost, doctor->user, number, number);
+}
+
 static void say_delayed_jobs(struct trial *trial)
 {
     if (trial->missing[KEYS][0] || strstr(trial->missing[LEADERS], "+zadd"))
@@ -504,7 +532,9 @@ void doctor_rights(struct doctor *doctor)
         if (is_needed(doctor, &rights[i]))
             (channels ? try_channels : try_right)(trial, &rights[i]);
     }
-    faults = trial->unknown[0] || trial->barred[0];
+    faults = trial->unknown[0] || trial->barred[0] || trial->database_refused;
+    if (trial->database_refused)
+        say_database(doctor);
     for (int part = 0; part < PARTS; part++) {
         say_missing(trial, (enum part)part);
         faults = faults || trial->missing[part][0];

@@ -11,7 +11,7 @@
 
 #define ON_SERVER "on the server ('tls-cert-file' in redis.conf)"
 
-enum { SOON_DAYS = 14, REMEDY = 800 };
+enum { SOON_DAYS = 14, REMEDY = 800, NAME = 256 };
 
 static const struct {
     int code;
@@ -35,8 +35,15 @@ static const struct {
 
 struct inspection { /* errors of the chain; the handshake continues in spite of them */
     int codes[4], count;
-    const char *alias; /* the certificate may match this instead of the server's name */
+    char alias[NAME]; /* the certificate may match this instead of the server's name */
 };
+
+/* Like a bus, drops a final dot, which neither SNI nor a certificate's name has. */
+static void copy_name(char out[NAME], const char *name)
+{
+    int length = (int)strlen(name);
+    snprintf(out, NAME, "%.*s", length - (length > 1 && name[length - 1] == '.'), name);
+}
 
 static bool matches(X509 *cert, const char *name)
 {
@@ -117,6 +124,7 @@ static SSL *make_tls(struct doctor *doctor, const char *name)
         return NULL;
 
     SSL_set_verify(ssl, SSL_VERIFY_PEER, on_verdict);
+    X509_VERIFY_PARAM_set_hostflags(SSL_get0_param(ssl), X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
     ASN1_OCTET_STRING *address = a2i_IPADDRESS(name);
     if (!address)
         SSL_set_tlsext_host_name(ssl, name);
@@ -221,6 +229,7 @@ static const char *name_remedy(const struct doctor *doctor)
 static void say_mismatch(struct doctor *doctor, SSL *ssl, const char *name)
 {
     X509 *cert = SSL_get0_peer_certificate(ssl);
+    unsigned flags = X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
     char names[200];
     list_names(ssl, names, sizeof names);
 
@@ -229,7 +238,7 @@ static void say_mismatch(struct doctor *doctor, SSL *ssl, const char *name)
                    "the server's certificate has no subjectAltName\nReissue it with one for %s, or "
                    "set tls.verify=ca if its CA is your own",
                    name);
-    else if (X509_check_host(cert, name, 0, X509_CHECK_FLAG_NEVER_CHECK_SUBJECT, NULL) == 1)
+    else if (X509_check_host(cert, name, 0, flags, NULL) == 1)
         doctor_say(doctor, "tls", DOCTOR_REFUSED,
                    "the server's certificate lists %s as a DNS name, but must list it as an IP "
                    "address\nReissue it with subjectAltName=IP:%s",
@@ -342,8 +351,11 @@ bool doctor_secure(struct doctor *doctor)
     const struct doctor_place *place = &doctor->place;
     const char *set = doctor_text(doctor, "tls.server.name");
     const char *host = place->server[0] ? place->server : place->host;
-    const char *name = set[0] ? set : host;
-    struct inspection found = {.alias = set[0] ? "" : place->alias};
+    char name[NAME];
+    struct inspection found = {};
+    copy_name(name, set[0] ? set : host);
+    copy_name(found.alias, set[0] ? "" : place->alias);
+
     ERR_clear_error();
     SSL *ssl = make_tls(doctor, name);
     if (!ssl) {
