@@ -1,7 +1,7 @@
 // envelope.js - events as the JSON of evbus_protocol(7), and publishing them again.
 'use strict';
 const { givenEntries, jsonBytes } = require('./arguments.js');
-const { checkChanges, Event, hasType, readEvents } = require('./event.js');
+const { checkChanges, Event, hasType, markParsed, readEvents } = require('./event.js');
 const { RawJson } = require('./json.js');
 const { C, check, takeText } = require('./native.js');
 const { causeIds, RECORDED_CAUSE, sendEvent, toFields } = require('./outgoing.js');
@@ -91,7 +91,9 @@ function toEnvelope(...parts) {
 
 /** @param {string | Uint8Array} envelope */
 function fromEnvelope(envelope) {
-  return parse(envelope, (event) => readEvents(BigUint64Array.of(event), 1)[0]);
+  const [event] = parse(envelope, (handle) => readEvents(BigUint64Array.of(handle), 1));
+  markParsed(event);
+  return event;
 }
 
 module.exports = { fromEnvelope, toEnvelope, toParts };

@@ -65,6 +65,12 @@ let checkChanges;
 /** Whether an attribute was received as JSON. @type {(event: Event, name: string) => boolean} */
 let hasType;
 
+/** Marks an event as made by the program, and not received from a bus. @type {(event: Event) => void} */
+let markParsed;
+
+/** @type {(value: unknown) => boolean} */
+let isParsed;
+
 /** @implements {Api} */
 class Event {
   #delivery;
@@ -77,11 +83,14 @@ class Event {
   #typedNames;
   /** @type {unknown} */
   #data;
+  #isParsed = false;
 
   static {
     deliveryOf = (event) => (event instanceof Event && #delivery in event ? event.#delivery : undefined);
     checkChanges = (event) => #delivery in event && event.#checkChanges();
     hasType = (event, name) => #delivery in event && event.#typedNames?.includes(name) === true;
+    markParsed = (event) => void (event.#isParsed = true);
+    isParsed = (value) => value instanceof Event && #isParsed in value && value.#isParsed;
   }
 
   /**
@@ -291,4 +300,14 @@ function readEvents(handles, count, deliveries) {
   });
 }
 
-module.exports = { checkChanges, deliveryOf, Event, hasType, letterHandle, readEvents, toReason };
+module.exports = {
+  checkChanges,
+  deliveryOf,
+  Event,
+  hasType,
+  isParsed,
+  letterHandle,
+  markParsed,
+  readEvents,
+  toReason,
+};

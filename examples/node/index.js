@@ -18,7 +18,7 @@ const {
 const { atExit, checkPublished, closeBus, sendAtSigterm } = require('./closing.js');
 const { correlated, currentCorrelation, withCorrelation } = require('./correlation.js');
 const { fromEnvelope, toEnvelope, toParts } = require('./envelope.js');
-const { deliveryOf, Event, letterHandle, readEvents } = require('./event.js');
+const { deliveryOf, Event, isParsed, letterHandle, readEvents } = require('./event.js');
 const { currentInput } = require('./inputs.js');
 const { RawJson } = require('./json.js');
 const { ERROR, toLog, toWarn } = require('./log.js');
@@ -91,6 +91,17 @@ const resultOf = (answer) => Number(C.evbus_answer_result(answer));
 
 /** @param {bigint} answer */
 const receiversOf = (answer) => Number(C.evbus_answer_receivers(answer));
+
+/**
+ * Gives the program's event the position of its delivery report, and returns the number of receivers.
+ * @param {any} event
+ * @param {bigint} answer
+ */
+function takePosition(event, answer) {
+  const position = C.evbus_event_position(C.evbus_answer_at(answer, 0));
+  Reflect.set(event, 'position', position); // an assignment would throw for a frozen event
+  return receiversOf(answer);
+}
 
 /** @param {bigint} answer */
 const isDone = (answer) => resultOf(answer) === 1;
@@ -201,9 +212,11 @@ class Bus {
     checkSignal(signal);
     const { flags: given, fields } = splitFlags(options);
     const flags = given | TRY;
+    // A received event keeps its position, which a program that forwards it may use as its checkpoint.
+    const read = isParsed(parts[0]) ? takePosition.bind(null, parts[0]) : receiversOf;
     return this.#send(type, data, fields, (event) => {
       const parameters = [event, flags | CONFIRM | REPORT_TIMEOUT];
-      const attempt = () => this.#answers.start('evbus_queue_publish', parameters, receiversOf, signal);
+      const attempt = () => this.#answers.start('evbus_queue_publish', parameters, read, signal);
       return this.#waiters.whenRoom({ event, type, flags, signal }, attempt);
     });
   }

@@ -106,6 +106,7 @@ int evbus_event_set_delay(evbus_event *event, int64_t ms);
 int evbus_event_set_due_us(evbus_event *event, int64_t unix_us);
 int64_t evbus_events_pack(evbus_event *const *events, int count, void *buffer, size_t room);
 int evbus_events_finish(evbus_event *const *events, int count);
+const char *evbus_event_position(const evbus_event *event);
 int evbus_event_is_last_attempt(const evbus_event *event);
 int evbus_event_ack(evbus_event *event);
 int evbus_event_fail(evbus_event *event, int delay_ms, const char *reason);
