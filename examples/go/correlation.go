@@ -31,7 +31,7 @@ func correlated(ctx context.Context, event *Event) *Event {
 	if id == "" || event.Correlation != "" || event.cause.ids != nil {
 		return event
 	}
-	copied := *event
+	copied := event.snapshot()
 	copied.Correlation = id
 	return &copied
 }

@@ -26,7 +26,7 @@ type Event struct {
 
 	// of events that have come
 	Node     string // the bus that published it; empty for other software
-	Position string // in the history
+	Position string // in the history; PublishReport sets it in the program's own events
 	CauseID  string // of the event that caused it, if any
 	Attempt  int    // of a Group, Durable or Leader: 1 for the first delivery
 	Origin   Origin
@@ -34,6 +34,8 @@ type Event struct {
 
 	typed  map[string]string // the JSON of attributes that are not strings
 	handle *handle           // nil unless the library's event is still needed
+
+	hasOwnPosition bool // PublishReport has set Position
 
 	isJob bool  // a Group has delivered it
 	cause input // set by SetCause

@@ -152,6 +152,9 @@ type Report struct {
 // found room, it is still sent. Without a deadline, the wait ends as that of Flush, with OutcomeUnknown.
 // It also fails if the bus has no Redis, or if nothing has stored or received the event, unless flags or settings ask
 // for a local or unstored event.
+//
+// On success, it sets event.Position, which is empty if the event is unstored, scheduled, batched or a duplicate.
+// An event that came from Redis, or with a position, is not changed.
 func (b *Bus) PublishReport(ctx context.Context, event *Event, flags Flags) (Report, error) {
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		flags |= C.EVBUS_REPORT_TIMEOUT
@@ -169,6 +172,9 @@ func (b *Bus) PublishReport(ctx context.Context, event *Event, flags Flags) (Rep
 	})
 	if len(got.events) == 0 {
 		return Report{Receivers: -1}, err
+	}
+	if err == nil {
+		event.setPosition(got.events[0].Position)
 	}
 	report := Report{Outcome: Outcome(got.result), ID: got.events[0].ID, Receivers: got.receivers}
 	if got.receivers == C.EVBUS_DUPLICATE {

@@ -20,7 +20,7 @@ func (t *Trace) publishing(ctx context.Context, event *Event, publish func(*Even
 	if t.Publish == nil {
 		return publish(event)
 	}
-	traced := *event
+	traced := event.snapshot()
 	traced.Attrs, traced.typed = map[string]string{}, nil
 	for name, value := range event.Attrs {
 		traced.setAttr(name, value, event.isTyped(name))
