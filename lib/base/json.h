@@ -37,6 +37,9 @@ size_t evb_text_step(const char *text);
 /* Makes foreign words fit for a line on a terminal: control characters, U+0080 to U+009F among
  * them, the line breaks U+2028 and U+2029, and bytes that are no UTF-8 become question marks. */
 void evb_text_tame(char *text);
+/* Copies `text`. If it does not fit, it is cut between characters and ends in "...", for which
+ * `room` must be at least 7. */
+void evb_text_shorten(char *out, size_t room, const char *text);
 
 /* Undoes the escapes of a checked string's inside, in place; answers the new length. */
 size_t evb_json_unescape(char *inside, size_t length);

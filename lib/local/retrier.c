@@ -84,7 +84,7 @@ static void stop_failing(struct attempts *attempts)
 static void set_reason(struct attempts *attempts, const char *reason)
 {
     if (reason != attempts->reason)
-        snprintf(attempts->reason, sizeof attempts->reason, "%s", reason ? reason : "");
+        evb_text_shorten(attempts->reason, sizeof attempts->reason, reason ? reason : "");
     evb_text_tame(attempts->reason);
 }
 

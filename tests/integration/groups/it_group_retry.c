@@ -313,12 +313,14 @@ static void subscribe(const char *options, evbus_event_fn fn)
 
 START_TEST(dead_letter_has_the_last_reason)
 {
-    char long_one[600] = "", cut[600] = "";
-    memset(cut, 'x', 499);
-    snprintf(long_one, sizeof long_one, "%.499s\xe2\x82\xac", cut);
+    char longest[501] = "", too_long[502], cut[501];
+    memset(longest, 'x', 500);
+    snprintf(too_long, sizeof too_long, "%.495s\xe2\x82\xac\xe2\x82\xac", longest);
+    snprintf(cut, sizeof cut, "%.495s...", longest);
     const char *reasons[][2] = {{"100%s \"a\"\n\x1b\xff\xc3\xa4", "100%s \"a\" ??\xc3\xa4"},
                                 {NULL, "its handler failed"},
-                                {long_one, cut}};
+                                {longest, longest},
+                                {too_long, cut}};
     watch_letters();
     join(&one, "job", "group=g retries=1");
     publish_numbered(one.bus, "job", 0, 1);
@@ -531,7 +533,7 @@ int main(int argc, char **argv)
     tcase_add_loop_test(all, job_taken_meanwhile_is_not_duplicated, 0, 2);
     tcase_add_test(all, lost_due_times_strand_nothing);
     tcase_add_loop_test(all, delay_holds_without_sorted_sets_or_memory, 0, 3);
-    tcase_add_loop_test(all, dead_letter_has_the_last_reason, 0, 3);
+    tcase_add_loop_test(all, dead_letter_has_the_last_reason, 0, 4);
     tcase_add_test(all, ordered_job_of_another_member_is_not_buried);
     tcase_add_test(all, rejected_job_is_not_retried_even_during_close);
     tcase_add_test(all, hung_worker_loses_its_jobs_and_recovers);
