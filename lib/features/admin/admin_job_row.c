@@ -8,6 +8,7 @@
 #include "base/alloc.h"
 #include "base/err.h"
 #include "base/json_write.h"
+#include "base/minmax.h"
 #include "config/option.h"
 #include "event/codec.h"
 #include <string.h>
@@ -59,7 +60,8 @@ static void put_span(struct evb_buf *out, const char *name, int64_t from_ms, int
         evb_json_raw(out, name, "null");
 }
 
-/* A position is on the server's clock, and a timestamp on the publisher's. 0: unknown. */
+/* A position is on the server's clock, and a timestamp on the publisher's. The timestamp of a
+ * scheduled event that was run early is its due time. 0: unknown. */
 static int64_t published_ms(const struct evb_job_row *row)
 {
     struct evb_position at;
@@ -68,7 +70,9 @@ static int64_t published_ms(const struct evb_job_row *row)
         return at.ms < INT64_MAX ? (int64_t)at.ms : 0;
     if (row->state == EVB_JOB_SCHEDULED || !row->time)
         return 0;
-    return evb_time_read(row->time, strlen(row->time), &time_us) == 0 ? time_us / 1000 : 0;
+    if (evb_time_read(row->time, strlen(row->time), &time_us) != 0)
+        return 0;
+    return row->queued_ms ? evb_min(time_us / 1000, row->queued_ms) : time_us / 1000;
 }
 
 static bool is_place(const char *text)

@@ -28,6 +28,7 @@ struct evb_job_row { /* borrowed texts; NULL or "": none */
     const char *place; /* as list_jobs.lua reports it; or the dead letter's id */
     const char *holder, *reason;
     int64_t attempts, due_ms;
+    int64_t queued_ms; /* when its entry or dead letter was written; 0: unknown */
 };
 
 /* Decodes an envelope. Unless `whole`, it may be truncated, and the event has neither attributes

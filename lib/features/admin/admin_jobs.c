@@ -394,6 +394,8 @@ static int take_group(struct jobs *all, const struct evb_reply *reply)
                                   .reason = item[4]->text,
                                   .due_ms = item[5]->integer,
                                   .position = item[6]->text};
+        if (strchr(row.place, '-'))
+            row.queued_ms = strtoll(row.place, NULL, 10);
         int rc = add_event(all, &row, item[7], group->is_pattern ? NULL : group->type);
         if (rc != 0)
             return rc;
@@ -446,6 +448,7 @@ static void add_letter(struct jobs *all, const evbus_event *letter, const char *
         row.group = evbus_event_attr(letter, "dead.group");
         row.group_type = pattern ? pattern : type;
         row.place = evbus_event_id(letter);
+        row.queued_ms = evbus_event_time_us(letter) / 1000;
         row.reason = evbus_event_attr(letter, "dead.reason");
         row.attempts = attempts ? strtoll(attempts, NULL, 10) : 0;
     }

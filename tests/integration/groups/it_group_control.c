@@ -684,6 +684,26 @@ START_TEST(one_job_is_followed_through_all_states)
 }
 END_TEST
 
+/* Its timestamp is the due time, and it has no position. */
+START_TEST(an_unstored_job_that_is_run_early_grows_older)
+{
+    begin(0);
+    evbus_event *event = evbus_event_new("job.a");
+    evbus_event_set_delay(event, HOUR_MS);
+    ck_assert_int_gt(evbus_publish_event(admin, event, EVBUS_NO_HISTORY), 0);
+    evbus_event_unref(event);
+    ck_assert_int_eq(evbus_flush(admin, WAIT), 0);
+    ck_assert_int_eq(evbus_job_run(admin, column("state=scheduled", "ref"), WAIT), 1);
+    event = must_take(queue);
+    EXPECT_SOON(atoll(column("state=in_flight", "age_ms")) > 0);
+
+    ck_assert_int_eq(evbus_event_reject(event, "no"), 0);
+    evbus_event_unref(event);
+    EXPECT_SOON(atoll(column("state=dead", "age_ms")) > 0);
+    end();
+}
+END_TEST
+
 /* Events with one publisher, timestamp and delay share a node. After an outage, receivers take a
  * lower number than the last of a node for a duplicate, so one that overtakes needs its own. */
 START_TEST(a_scheduled_event_that_is_run_early_changes_its_node)
@@ -928,6 +948,7 @@ int main(int argc, char **argv)
     suite_add(suite, "queue", operations_answer_through_a_queue, 60);
     suite_add(suite, "letters", retried_letters_go_ahead_of_waiting_jobs, 60);
     suite_add(suite, "overtaking", a_scheduled_event_that_is_run_early_changes_its_node, 60);
+    suite_add(suite, "early_age", an_unstored_job_that_is_run_early_grows_older, 60);
     suite_add(suite, "many_groups", jobs_of_all_groups_are_listed, 60);
     suite_add(suite, "jobs_queue", job_operations_answer_through_a_queue, 60);
     suite_add(suite, "cursor", job_cursor_survives_new_and_deleted_groups, 60);
