@@ -4,8 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 enum { KEY_ROOM = 1024 };
+enum { SKEW_MS = 5000 }; /* between the clocks of a publisher, Redis and this process */
 
 static const char *key_of(const char *type, const char *id, char key[KEY_ROOM])
 {
@@ -20,6 +22,18 @@ static struct flow_step *find(const struct flow *flow, const char *type, const c
     return index ? &flow->steps[json_integer_value(index)] : NULL;
 }
 
+static int64_t wall_ms(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+static bool is_due_after(const struct flow_step *step, int64_t ms)
+{
+    return ms > 0 && evbus_event_time_us(step->event) / 1000 - SKEW_MS > ms;
+}
+
 static void locate(struct flow_step *step, const char *envelope)
 {
     json_t *parsed =
@@ -28,11 +42,32 @@ static void locate(struct flow_step *step, const char *envelope)
         parsed ? field_text(parsed, "position", "") : evbus_event_position(step->event);
     char *end;
     step->ms = strtoll(position ? position : "", &end, 10);
-    if (*end == '-')
+    step->has_position = *end == '-';
+    if (step->has_position)
         step->number = strtoll(end + 1, NULL, 10);
     else
         step->ms = evbus_event_time_us(step->event) / 1000;
     json_decref(parsed);
+
+    if (!is_due_after(step, step->has_position ? step->ms : wall_ms()))
+        step->published_us = evbus_event_time_us(step->event);
+    else if (step->has_position)
+        step->published_us = step->ms * 1000;
+}
+
+/* A dead job may be attached to its letter, which has another timestamp. */
+static void date_by_job(struct flow_step *step, const json_t *job)
+{
+    const json_t *age = json_object_get(job, "age_ms");
+    if (step->has_position || !json_is_integer(age) ||
+        strcmp(field_text(job, "time", ""), evbus_event_timestamp(step->event)) != 0)
+        return;
+
+    int64_t ms = wall_ms() - json_integer_value(age);
+    if (is_due_after(step, ms) && ms < step->ms) {
+        step->ms = ms;
+        step->published_us = ms * 1000;
+    }
 }
 
 /* The envelope of a dead job is its letter's, which the history may have too. */
@@ -46,6 +81,8 @@ static struct flow_step *add_envelope(struct flow *flow, const char *envelope, b
     struct flow_step *step = find(flow, evbus_event_type(event), evbus_event_id(event));
     if (step)
         step->is_scheduled = is_scheduled;
+    if (step && is_scheduled)
+        step->published_us = 0;
     evbus_event_unref(event);
     return step;
 }
@@ -155,6 +192,7 @@ void flow_add_job(struct flow *flow, json_t *job, bool may_add)
         step = add_envelope(flow, field_text(job, "envelope", ""), is_scheduled);
     if (!step)
         return;
+    date_by_job(step, job);
     if (!step->jobs)
         step->jobs = json_array();
     json_object_del(job, "envelope");

@@ -4,6 +4,9 @@
  *
  * An event's parent is the cause that it records, and a dead letter's is the event that failed. All
  * other events are roots, as are those whose cause is missing or shares its id with another type.
+ *
+ * A scheduled event's timestamp is its due time, even if it was run early. Its position or the age of
+ * its job then says when it was published.
  */
 #ifndef FLOW_H
 #define FLOW_H
@@ -11,11 +14,12 @@
 #include <jansson.h>
 
 struct flow_step {
-    evbus_event *event; /* ref */
-    json_t *jobs;       /* owned array, or NULL */
-    int64_t ms, number; /* its position; without one, its timestamp and 0 */
-    size_t index;       /* in the order of addition */
-    bool is_scheduled;
+    evbus_event *event;   /* ref */
+    json_t *jobs;         /* owned array, or NULL */
+    int64_t ms, number;   /* its position; without one, its publication or timestamp, and 0 */
+    int64_t published_us; /* its timestamp, unless that is a due time; 0: unknown, or not yet */
+    size_t index;         /* in the order of addition */
+    bool is_scheduled, has_position;
 
     /* set by flow_arrange() */
     struct flow_step *cause, *first_effect, *sibling;

@@ -10,10 +10,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 enum { FLAG_TYPE = CLI_OWN, FLAG_GROUP, FLAG_STATE, FLAG_ID, FLAG_CORRELATION, FLAG_LIMIT };
-enum { CONNECT_MS = 5000, LIMIT = 50, TIME_ROOM = 40 };
+enum { CONNECT_MS = 5000, LIMIT = 50 };
 
 struct jobs {
     const char *type, *group, *state, *id, *correlation;
@@ -131,17 +130,11 @@ static int64_t find(const struct jobs *jobs, json_t *found)
 /* ---- a job that is in no queue ---- */
 
 /* When Redis stored the event. The timestamp of a scheduled event that was run early is later. */
-static const char *stored_at(const evbus_event *event, char text[TIME_ROOM])
+static const char *stored_at(const evbus_event *event, char text[PRINT_TIME_ROOM])
 {
     const char *position = evbus_event_position(event);
-    long long ms = position ? strtoll(position, NULL, 10) : 0;
-    time_t seconds = (time_t)(ms / 1000);
-    struct tm parts;
-    if (ms <= 0 || !gmtime_r(&seconds, &parts))
-        return evbus_event_timestamp(event);
-    size_t length = strftime(text, TIME_ROOM, "%Y-%m-%dT%H:%M:%S", &parts);
-    snprintf(text + length, TIME_ROOM - length, ".%03dZ", (int)(ms % 1000));
-    return text;
+    const char *time = print_time_text(text, position ? strtoll(position, NULL, 10) : 0);
+    return time ? time : evbus_event_timestamp(event);
 }
 
 static bool precedes(const char *position, const char *other)
@@ -192,7 +185,7 @@ static void print_pending(const json_t *pending)
 
 static void print_stored(const struct jobs *jobs, const evbus_event *event)
 {
-    char room[TIME_ROOM];
+    char room[PRINT_TIME_ROOM];
     const char *time = stored_at(event, room);
     json_t *pending = find_pending(jobs, event);
     if (jobs->cli->json) {

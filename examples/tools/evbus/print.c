@@ -158,6 +158,17 @@ static void put_data(FILE *out, evbus_event *event)
         put_safe(out, data, length, evbus_event_is_json(event) == 1);
 }
 
+const char *print_time_text(char text[PRINT_TIME_ROOM], int64_t ms)
+{
+    time_t seconds = (time_t)(ms / 1000);
+    struct tm parts;
+    if (ms <= 0 || !gmtime_r(&seconds, &parts))
+        return NULL;
+    size_t length = strftime(text, PRINT_TIME_ROOM, "%Y-%m-%dT%H:%M:%S", &parts);
+    snprintf(text + length, PRINT_TIME_ROOM - length, ".%03dZ", (int)(ms % 1000));
+    return text;
+}
+
 const char *print_origin(const evbus_event *event)
 {
     return evbus_event_origin(event) == EVBUS_ORIGIN_LOCAL ? "local" : "redis";

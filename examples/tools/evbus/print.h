@@ -31,4 +31,8 @@ void print_column(FILE *out, const char *text, int width);
 void print_lines(FILE *out, const char *text, size_t length);
 void print_scrub(char *text); /* replaces control characters and invalid UTF-8 with '?' */
 
+enum { PRINT_TIME_ROOM = 40 };
+/* Writes a Unix time like an event's timestamp, and returns `text`. NULL: it is out of range. */
+const char *print_time_text(char text[PRINT_TIME_ROOM], int64_t ms);
+
 #endif

@@ -59,30 +59,59 @@ static void print_job(FILE *out, const json_t *job)
     putc('\n', out);
 }
 
+static void print_due_time(FILE *out, const struct flow_step *step)
+{
+    if (step->is_scheduled || step->published_us == evbus_event_time_us(step->event))
+        return;
+    fprintf(out, "%*s", LEFT_WIDTH, "");
+    print_format(out, step->published_us ? "was due at %T" : "due at %T", step->event);
+}
+
 static void print_step(FILE *out, const struct flow_step *step, int64_t first_us, int depth,
                        int width)
 {
-    char since_first[32], since_cause[32] = "";
-    int64_t us = evbus_event_time_us(step->event);
+    char since_first[32] = "-", since_cause[32] = "";
+    int64_t us = step->published_us;
     int indent = INDENT * (depth < DEPTH_MOST ? depth : DEPTH_MOST);
-    span_text(since_first, sizeof since_first, "", us - first_us);
-    if (step->cause)
-        span_text(since_cause, sizeof since_cause, "+",
-                  us - evbus_event_time_us(step->cause->event));
+    if (us)
+        span_text(since_first, sizeof since_first, "", us - first_us);
+    if (us && step->cause && step->cause->published_us)
+        span_text(since_cause, sizeof since_cause, "+", us - step->cause->published_us);
     fprintf(out, "%10s %11s  ", since_first, since_cause);
     print_cut(out, "%s", step->event, SOURCE_WIDTH, true);
     fprintf(out, " %*s", indent, depth ? "\\ " : "");
     print_cut(out, "%t %d", step->event, width - LEFT_WIDTH - SOURCE_WIDTH - 1 - indent, false);
     putc('\n', out);
+    print_due_time(out, step);
     for (size_t i = 0; i < json_array_size(step->jobs); i++)
         print_job(out, json_array_get(step->jobs, i));
 }
 
+/* Returns the time from which the offsets count, or 0 if no publication is known. */
+static int64_t print_heading(FILE *out, const struct flow_step *first)
+{
+    const struct flow_step *step = first;
+    for (int depth = 0; step && !step->published_us;)
+        step = flow_next(step, &depth);
+    if (!step) {
+        print_format(out, "%c", first->event);
+        return 0;
+    }
+
+    char room[PRINT_TIME_ROOM];
+    bool is_early = step->published_us != evbus_event_time_us(step->event);
+    print_text(out, evbus_event_correlation(step->event));
+    fputs(" from ", out);
+    print_text(out, is_early ? print_time_text(room, step->published_us / 1000)
+                             : evbus_event_timestamp(step->event));
+    fputs(" on\n", out);
+    return step->published_us;
+}
+
 void trace_print(FILE *out, const struct flow_step *first, int width)
 {
-    int64_t first_us = evbus_event_time_us(first->event);
+    int64_t first_us = print_heading(out, first);
     int depth = 0;
-    print_format(out, "%c from %T on", first->event);
     for (const struct flow_step *step = first; step; step = flow_next(step, &depth))
         print_step(out, step, first_us, depth, width);
 }

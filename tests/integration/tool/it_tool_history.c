@@ -115,13 +115,31 @@ END_TEST
 
 START_TEST(trace_follows_positions)
 {
-    struct program *program =
-        run(0,
-            LINE("2", "b", "2026-01-02T03:04:00.000Z", "late", "c",
-                 "2" CAUSE("1") ",\"position\":\"5-10\"")
-                LINE("1", "a", "2026-01-02T03:04:05.000Z", "shop", "c", "1,\"position\":\"5-9\""),
-            "history", "--trace", "c", "--file", "-", NULL);
+    struct program *program = run(0,
+                                  LINE("2", "b", "2026-01-02T03:04:00.000Z", "late", "c",
+                                       "2" CAUSE("1") ",\"position\":\"1767323045000-10\"")
+                                      LINE("1", "a", "2026-01-02T03:04:05.000Z", "shop", "c",
+                                           "1,\"position\":\"1767323045000-9\""),
+                                  "history", "--trace", "c", "--file", "-", NULL);
     contains(program->out, "a 1\n  -5.000 s    -5.000 s  late         \\ b 2\n");
+    program_free(program);
+}
+END_TEST
+
+/* Only its position says when the first event was published, and nothing does for the last. */
+START_TEST(trace_takes_no_due_time_for_the_publication)
+{
+    static const char log[] = LINE("1", "a", "2026-01-02T06:00:00.000Z", "shop", "c",
+                                   "1,\"position\":\"1767323045000-9\"")
+        LINE("2", "b", "2026-01-02T03:04:06.000Z", "shop", "c", "2" CAUSE("1"))
+            LINE("3", "c", "2126-01-02T03:04:05.000Z", "shop", "c", "3" CAUSE("2"));
+    struct program *program = run(0, log, "history", "--trace", "c", "--file", "-", NULL);
+    ck_assert_str_eq(program->out, "c from 2026-01-02T03:04:05.000Z on\n"
+                                   "    0.0 ms              shop         a 1\n"
+                                   "                        was due at 2026-01-02T06:00:00.000Z\n"
+                                   "   1.000 s    +1.000 s  shop         \\ b 2\n"
+                                   "         -              shop           \\ c 3\n"
+                                   "                        due at 2126-01-02T03:04:05.000Z\n");
     program_free(program);
 }
 END_TEST
@@ -440,6 +458,30 @@ START_TEST(trace_shows_branches_and_jobs)
 }
 END_TEST
 
+static const char *const exclusions[] = {"history.exclude=other", "history.exclude=order.new"};
+
+START_TEST(trace_starts_when_a_scheduled_event_was_run)
+{
+    evbus *store = start_service("store", "group=stock", fail_job);
+    program_free(run(0, NULL, "-X", exclusions[_i], "pub", "--delay=3h", "--correlation=c",
+                     "--id=early", "order.new", "1", NULL));
+    struct program *program = run(0, NULL, "history", "--trace", "c", NULL);
+    contains(program->out, "c\n         -  ");
+    ck_assert_ptr_null(strstr(program->out, "due at"));
+    program_free(program);
+
+    ck_assert_int_eq(evbus_job_run(store, "order.new id=early", suite_patience(20000)), 1);
+    await_job(store, "state=retrying");
+    publish_as("shop", "order.held", "2", "c");
+    program = run(0, NULL, "history", "--trace", "c", NULL);
+    contains(program->out, " on\n    0.0 ms   ");
+    contains(program->out, "order.new 1\n                        was due at ");
+    ck_assert_msg(!strstr(program->out, " -"), "%s", program->out);
+    program_free(program);
+    bus_end(store);
+}
+END_TEST
+
 START_TEST(refused)
 {
     server_command(server, "ACL SETUSER default -eval");
@@ -550,6 +592,7 @@ int main(int argc, char **argv)
     tcase_add_test(offline, trace);
     tcase_add_test(offline, trace_of_an_edited_log);
     tcase_add_test(offline, trace_follows_positions);
+    tcase_add_test(offline, trace_takes_no_due_time_for_the_publication);
     tcase_add_test(offline, trace_as_json);
     tcase_add_loop_test(offline, trace_guesses_no_cause, 0, sizeof shapes / sizeof shapes[0]);
     tcase_add_test(offline, trace_of_much);
@@ -562,6 +605,7 @@ int main(int argc, char **argv)
     tcase_add_test(live, tail_picks);
     tcase_add_test(live, stored);
     tcase_add_test(live, trace_shows_branches_and_jobs);
+    tcase_add_loop_test(live, trace_starts_when_a_scheduled_event_was_run, 0, 2);
     tcase_add_test(live, refused);
     tcase_add_test(live, more_than_the_newest);
     tcase_add_test(live, sub_exits_at_the_end);

@@ -32,8 +32,10 @@ static bool print_step(FILE *out, const struct flow_step *step, int depth)
     char *event = event_line(step->event);
     if (!event)
         return false;
-    fprintf(out, "{\"depth\":%d,\"scheduled\":%s,\"event\":%s,\"jobs\":", depth,
-            step->is_scheduled ? "true" : "false", event);
+    fprintf(out, "{\"depth\":%d,\"scheduled\":%s,", depth, step->is_scheduled ? "true" : "false");
+    if (step->published_us)
+        fprintf(out, "\"publishedMs\":%lld,", (long long)(step->published_us / 1000));
+    fprintf(out, "\"event\":%s,\"jobs\":", event);
     evbus_string_free(event);
     bool is_whole =
         step->jobs ? json_dumpf(step->jobs, out, JSON_COMPACT) == 0 : fputs("[]", out) >= 0;
