@@ -11,6 +11,7 @@
     X("/dashboard/icon.svg", GET, NONE, dashboard_file)                                            \
     X("/dashboard/main.js", GET, NONE, dashboard_file)                                             \
     X("/dashboard/outage.js", GET, NONE, dashboard_file)                                           \
+    X("/dashboard/publish.js", GET, NONE, dashboard_file)                                          \
     X("/dashboard/status.js", GET, NONE, dashboard_file)                                           \
     X("/dashboard/text.js", GET, NONE, dashboard_file)                                             \
     X("/dashboard/durables.js", GET, NONE, dashboard_file)                                         \

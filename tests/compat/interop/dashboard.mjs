@@ -4,7 +4,7 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer as createHttpServer, request as forward } from 'node:http';
-import { connect } from 'node:net';
+import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import axe from 'axe-core';
@@ -129,6 +129,9 @@ async function view(name) {
     await page.click(`#to-${name}`);
     await page.locator(`#view-${name}`).waitFor();
 }
+
+/** @type {(hash: string) => Promise<void>} */
+const go = (hash) => page.evaluate((text) => { location.hash = text; }, hash);
 
 // ---- this gateway ----
 
@@ -615,14 +618,14 @@ async function tellsOfLargeEvents() {
     page = first;
 }
 
-// Runs a step on a page and a gateway of its own. `step` gets the options that select their keys.
+// Runs a step on a page and a gateway of its own. `step` gets the options that select their keys, and the port.
 async function runApart(name, step) {
     const [first, other] = [page, freePort()];
     const keys = ['--set', `key.prefix=${name}:`];
     const own = await startGuarded(other, ...keys);
     await until('Redis is connected', async () => (await call(other, 'fleet/groups'))[0] === 200);
     await open(other);
-    await step(keys);
+    await step(keys, other);
     await page.context().close();
     await kill(own);
     hosts.delete(`127.0.0.1:${other}`);
@@ -639,7 +642,7 @@ const sparesABlockedDurable = () => runApart('blocked', async (keys) => {
     publish('shop', 'order.placed', 1, '--count', '3', ...keys);
     publish('shop', 'page.clicked', 1, '--count', '50', ...keys);
     await shows('#findings', '1 service not responding');
-    await shows('#findings li', /1 durable without a holder: ledger \(\d+ events of all types, .*may be blocked/);
+    await shows('#findings li', /1 durable without a holder: ledger \(up to \d+ events and .*may be blocked/);
     equal(await texts('#findings code'), []);
     await view('durables');
     await shows('#durables-list tr', /^ledgerorder\.placedNo holder/);
@@ -683,7 +686,6 @@ const refreshesExpandedJobs = () => runApart('expanded', async (keys) => {
 });
 
 const datesAnEventThatRanEarly = () => runApart('early', async (keys) => {
-    const go = (hash) => page.evaluate((text) => { location.hash = text; }, hash);
     const fact = (name) => page.locator('#jobs-list .facts div', { hasText: name }).locator('dd').textContent();
     const member = start('env', 'EVBUS_KEY_PREFIX=early:', built('beside/service'), 'hang', 'remind', 'group=r deliver=workers');
     await until('the group exists', () => member.log.includes('ready'));
@@ -712,17 +714,163 @@ const datesAnEventThatRanEarly = () => runApart('early', async (keys) => {
     await shows('#jobs-list', /note was published at [^(]+\(was due at /);
 });
 
-// The subscription fetches only a part of these events.
+/** @type {(prefix: string, name: string, ...words: string[]) => Promise<any>} A service for runApart(). */
+async function startApart(prefix, name, ...words) {
+    const child = start('env', `EVBUS_KEY_PREFIX=${prefix}:`, `EVBUS_BUS_NAME=${name}`, built('beside/service'), ...words);
+    await until(`${name} is ready`, () => child.log.includes('ready'));
+    return child;
+}
+
+// No position says when these events were published. Only the first has a job.
+const datesAnUnstoredEventThatRanEarly = () => runApart('unstored', async (keys) => {
+    const member = await startApart('unstored', 'reminder', 'hang', 'remind', 'group=r deliver=workers');
+    await view('events');
+    await shows('#live-what', 'New events of > appear here');
+    for (const type of ['remind', 'note']) {
+        publish('shop', type, 1, '--delay', '3h', '--id', type, '--correlation', 'flow',
+            '--set', `history.exclude=${type}`, ...keys);
+        await go(`#jobs?id=${type}`);
+        await press(`Run now ${type}`);
+        await page.click('#confirm-yes');
+        await shows('#outcome', `Published ${type}`);
+    }
+    await go('#jobs?id=remind');
+    await press(/^remind/);
+    await shows('#jobs-list .facts div', /^Was due at/);
+    await shows('#jobs-list td[data-label=Age]', /^[3-9] s|\d\d s/);
+    publish('shop', 'reminded', 1, '--correlation', 'flow', ...keys);
+    await go('#trace?id=flow');
+    await shows('#trace-events li:first-child', /^remind shop \+0 ms \(was due at /);
+    await shows('#trace-events li', /^reminded shop \+[\d.,]+ m?(s|in)/);
+    await shows('#trace-events li', /^note shop published early \(was due at /);
+    const [due] = (await texts('#trace-events time'))[0].match(/[\d:]+(?=\)$)/);
+    equal((await texts('#trace-what'))[0].includes(due), false);
+    await view('events');
+    await page.mouse.move(0, 0);
+    await shows('#live-events li', /^[^(]+\d\d \(was due at [^)]+\)note/);
+    await page.route('**/history?*', (route) =>
+        route.continue({ url: route.request().url().replace('order=position', 'source=local') }));
+    await search('note', 'all'); // as in an outage
+    await shows('#history-events time', /^early \(was due at /);
+    await shows('#history-what', /^1 event\.$/);
+    await fitsAt(400);
+    await kill(member);
+});
+
+// Each subscription fetches only a part of these events.
 const showsTheLagOfADurable = () => runApart('behind', async (keys) => {
-    const ledger = start('env', 'EVBUS_KEY_PREFIX=behind:', 'EVBUS_BUS_NAME=ledger', built('beside/service'),
-        'hang', 'order.placed', 'durable=ledger deliver=workers');
-    await until('ledger is ready', () => ledger.log.includes('ready'));
+    const stuck = await Promise.all(['ledger', 'mirror'].map((name) =>
+        startApart('behind', name, 'hang', 'order.placed', `durable=${name} deliver=workers`)));
     publish('shop', 'order.placed', 1, '--count', '3000', ...keys);
     await shows('#services tr', /^ledger.*≤ 3,000/);
-    await shows('#totals .chart', /^Backlog3,000/);
+    await shows('#services tr', /^mirror.*≤ 3,000/);
+    await shows('#totals .chart', /^Backlog≤ 3,000/);
     await press(/^ledger/);
     await shows('#services .details tr', /^order\.placed.*≤ 3,000/);
-    await kill(ledger);
+    await Promise.all(stuck.map(kill));
+});
+
+const showsWhatAStoppedDurableKeeps = () => runApart('stopped', async (keys) => {
+    const ledger = await startApart('stopped', 'ledger', 'handle', 'order.placed', 'durable=ledger');
+    ledger.kill('SIGINT');
+    await ledger.ended;
+    publish('shop', 'page.clicked', 'a'.repeat(50000), '--count', '60', ...keys);
+    await shows('#findings li', /without a holder: ledger \(no backlog; keeps about [\d.]+ MiB of the history\)/);
+    publish('shop', 'order.placed', 1, ...keys);
+    await shows('#findings li', /ledger \(up to 61 events and \d.* behind; keeps about [\d.]+ MiB of the history\)/);
+});
+
+const findsBackslashesAndQuotes = () => runApart('escapes', async (keys) => {
+    const values = ['C:\\temp', 'say "hi"'];
+    const worker = await startApart('escapes', 'worker', 'fail', 'job.*', 'group=jobs');
+    await view('events');
+    await page.fill('#live-filter [name=type]', 'job.*');
+    await page.keyboard.press('Enter');
+    await shows('#live-what', 'New events of job.* appear here');
+    values.forEach((error, i) => publish('shop', `job.${i}`, { error }, '--correlation', error, ...keys));
+    await shows('#live-events li', 'job.1');
+    const lists = (list, type) => until(`${list} has only ${type}`, async () => String(await texts(`${list} strong`)) === type);
+    for (const [i, value] of values.entries()) {
+        await view('events');
+        for (const text of [value, JSON.stringify({ error: value })]) { // the list shows the second form
+            await page.fill('#live-filter [name=text]', text);
+            await page.keyboard.press('Enter');
+            await lists('#live-events', `job.${i}`);
+        }
+        await page.fill('#search [name=type]', 'job.*');
+        await page.fill('#search [name=correlation]', value);
+        await page.keyboard.press('Enter');
+        await lists('#history-events', `job.${i}`);
+        await view('dead');
+        await page.fill('#dead-filter', value);
+        await firstCellsAre('#dead-list', [`job.${i}`]);
+    }
+    await kill(worker);
+});
+
+const completesDatesAndReasons = () => runApart('long', async (keys) => {
+    const worker = await startApart('long', 'worker', 'fail', 'job.*', 'group=jobs');
+    publish('shop', 'licence.expiry', 1, '--delay', '400d', ...keys);
+    await view('scheduled');
+    await shows('#scheduled-list td[data-label="Due at"]', /^\d\d? \w+ 2\d{3} \d\d:\d\d:\d\d$/);
+    await fitsAt(400);
+    await view('events');
+    await search('licence.*', '3 Feb 2020 10:00:00');
+    await shows('#history-what', 'No events found.');
+
+    publish('shop', 'job.long', { error: `${'word '.repeat(60)}end` }, ...keys);
+    publish('shop', 'job.longer', { error: 'text '.repeat(200) }, ...keys);
+    await view('dead');
+    await page.locator('#dead-reasons').getByRole('button', { name: /^word .* …$/ }).click();
+    await shows('#dead-reasons .details', /^(word ){60}end$/);
+    await press(/^job\.longer/);
+    await shows('#dead-list .facts dd', /^text .*\.\.\.$/);
+    await fitsAt(400);
+
+    process.env.EVBUS_GROUP_RETRY_DELAY = '10m'; // a wait that long counts as a stall
+    const ledger = await startApart('long', 'ledger', 'nack', 'entry', 'durable=books retries=forever');
+    delete process.env.EVBUS_GROUP_RETRY_DELAY;
+    publish('shop', 'entry', { error: 'text '.repeat(200) }, ...keys);
+    await view('durables');
+    await shows('#durables-list .details', /has failed \d+ times?: text [tex ]+\.\.\./);
+    await Promise.all([worker, ledger].map(kill));
+});
+
+// The proxy keeps its connections open, but passes nothing on those of WebSockets.
+const reconnectsASilentLiveList = () => runApart('silent', async (keys, back) => {
+    const pairs = [];
+    let isSilent = false;
+    const proxy = createServer((socket) => socket.on('error', () => {}).once('data', (head) => {
+        const isLive = /^GET \/(ws|events)/.test(head);
+        const upstream = connect(back, '127.0.0.1').on('error', () => socket.destroy());
+        pairs.push({ isLive, ends: [socket, upstream] });
+        if (isLive && isSilent)
+            return;
+        upstream.write(head);
+        socket.pipe(upstream).pipe(socket);
+    }));
+    const live = () => pairs.filter(({ isLive }) => isLive);
+    await new Promise((resolve) => proxy.listen(0, '127.0.0.1', resolve));
+    let pongs = 0;
+    page.on('websocket', (socket) => socket.on('framereceived', ({ payload }) => { pongs += payload.includes('"pong"'); }));
+    await page.goto(`http://127.0.0.1:${proxy.address().port}/#events`);
+    await until('a quiet connection answers pings', () => pongs >= 3);
+    equal(live().length, 1);
+
+    isSilent = true;
+    live()[0].ends.forEach((end) => end.unpipe());
+    publish('shop', 'order.missed', 1, ...keys);
+    await shows('#live-events li.gap', /^Disconnected at \d\d:\d\d:\d\d: events may be missing here/);
+    await until('the next attempt is silent too', () => live().length > 1);
+    isSilent = false;
+    await shows('#live-what', 'New events of > appear here');
+    publish('shop', 'order.after', 1, ...keys);
+    await shows('#live-events li:first-child', 'order.after');
+    equal(await page.locator('#live-events li').count(), 2);
+    await page.goto(`http://127.0.0.1:${back}/`);
+    pairs.forEach(({ ends }) => ends.forEach((end) => end.destroy()));
+    hosts.delete(`127.0.0.1:${proxy.address().port}`);
+    proxy.close();
 });
 
 const reportsAFailedTrace = () => runApart('trace', async (keys) => {
@@ -926,7 +1074,7 @@ async function tellsOfAnOutage() {
     await page.click('#event button');
     await shows('#redis-detail', /^The outbox holds 1 event of at most 300,000\. (?!The oldest expires)/);
     await shows('#redis-detail', 'The buffered event is sent when Redis is back');
-    await shows('#publish-what', /^Publishing|may or may not be stored/);
+    await shows('#publish-what', /^Publishing|^Buffered/);
     await search('not.there', 'all');
     await shows('#history-what', /^Without Redis, only events in this gateway's memory .* back to \d\d:\d\d:\d\d\. No event/);
     await fitsAt(400);
@@ -967,12 +1115,8 @@ async function tellsWhatIsLost() {
     await view('events');
     await kill(redis);
     await shows('#redis h2', 'Redis is unreachable');
-    await page.fill('#event [name=type]', 'order.lost');
-    for (let i = 0; i < 5; i++) {
-        await page.click('#event button');
-        await until('it is published', () => page.evaluate((number) => fetch('/stats').then((answer) => answer.json())
-            .then((stats) => stats.gateway.published === number), i + 1));
-    }
+    for (let i = 0; i < 5; i++)
+        equal((await call(other, 'api/events/publish', { type: 'order.lost' }))[0], 201);
     await shows('#redis h2', /since \d\d:\d\d:\d\d\. Events are being lost now\.$/);
     await shows('#redis-detail', /full \(2 of 2\): for each new event, the oldest one is lost\. Lost: 3 events since \d\d:/);
     await view('gateway');
@@ -984,6 +1128,86 @@ async function tellsWhatIsLost() {
     await page.context().close();
     hosts.delete(`127.0.0.1:${other}`);
 }
+
+/**
+ * Runs a step on a page, a gateway and a Redis of its own, with a token that lacks the scope admin.
+ * @type {(step: (store: { stop: () => Promise<void>, start: () => void }) => Promise<void>) => Promise<void>}
+ */
+async function runWithoutAdmin(step) {
+    const [other, storePort] = [freePort(), freePort()];
+    const file = join(folder, 'no-admin');
+    let store = startRedis(storePort);
+    writeFileSync(file, `${TOKEN} read,publish,history\n`);
+    const own = await startGateway(other, '--tokens', file, '--url', `redis://127.0.0.1:${storePort}`,
+        '--set', 'publish.dedup=10m');
+    await until('Redis is connected', async () => (await call(other, 'health/ready'))[1].checks.eventBus.connected);
+    await open(other, '/#events', TOKEN);
+    await shows('#live-what', 'New events of > appear here');
+    await step({ stop: () => kill(store), start: () => { store = startRedis(storePort); } });
+    await page.context().close();
+    await Promise.all([own, store].map(kill));
+    hosts.delete(`127.0.0.1:${other}`);
+}
+
+const showsAnOutageWithoutAdmin = () => runWithoutAdmin(async (store) => {
+    await view('fleet');
+    await shows('.note', 'the token lacks the scope "admin"');
+    await view('events');
+    equal(await page.locator('main > .note').filter({ visible: true }).allTextContents(), []);
+    equal(await page.title(), 'evbus');
+    await store.stop();
+    await shows('#redis.bad h2', 'Redis is unreachable');
+    equal((await page.innerText('main')).includes('admin'), false);
+    store.start();
+    await page.locator('#redis').waitFor({ state: 'hidden' });
+    await page.click('#to-gateway');
+    await shows('#redis', 'Redis is connected');
+    await press('Use another token');
+    await shows('#token-why', 'the token lacks the scope "admin"');
+});
+
+const publishesOnceInAnOutage = () => runWithoutAdmin(async (store) => {
+    const ids = [];
+    page.on('request', (request) => request.method() === 'POST' && ids.push(new URL(request.url()).searchParams.get('eventId')));
+    await page.fill('#event [name=type]', 'order.first');
+    await page.keyboard.press('Enter');
+    await shows('#publish-what', 'Published order.first at');
+    equal(await page.evaluate(() => document.activeElement.id), 'publish-what');
+    await page.keyboard.press('Enter');
+    await page.click('#event button'); // a deliberate repetition is another event
+    await until('both are listed', async () => (await texts('#live-events strong')).length >= 2);
+    await shows('#publish-what', `Id: ${ids.at(-1)}`);
+    equal([ids.length, new Set(ids).size], [2, 2]);
+    equal(/^[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}$/.test(ids[0]), true);
+
+    await store.stop();
+    await page.fill('#event [name=type]', 'order.buffered');
+    await page.keyboard.press('Enter');
+    equal(await page.locator('#event :enabled').count(), 0);
+    await shows('#publish-what:not(.error)', /^Buffered order\.buffered at .*do not publish it again/);
+    await fitsAt(400);
+    await page.route('**/publish?*', (route) => route.abort(), { times: 1 });
+    await page.click('#event button');
+    await shows('#publish-what.error', /^No confirmation: .* may still be stored/);
+    await page.click('#event button');
+    store.start();
+    await shows('#publish-what', /^(Published|Buffered) order\.buffered/);
+    equal(ids.slice(2), Array(3).fill(ids[2]));
+    await page.locator('#redis').waitFor({ state: 'hidden' });
+    await until('one event is stored', async () => {
+        await search('order.buffered', 'all');
+        await shows('#history-what', /event/);
+        return (await texts('#history-what'))[0].startsWith('1 event,');
+    });
+
+    await page.route('**/publish?*', (route) => route.abort(), { times: 1 });
+    await page.click('#event button');
+    await shows('#publish-what.error', 'No confirmation');
+    await page.fill('#event [name=data]', '2'); // a changed event must not pass for a duplicate
+    await page.click('#event button');
+    await shows('#publish-what', 'Published order.buffered at');
+    equal(ids.at(-1) === ids.at(-2), false);
+});
 
 async function publishesWithoutRedis() {
     const other = freePort();
@@ -1143,7 +1367,8 @@ const redisUrl = `redis://127.0.0.1:${redisPort}`;
 Object.assign(process.env, { EVBUS_REDIS_URL: redisUrl, EVBUS_REDIS_PING_TIMEOUT: '60s', EVBUS_REDIS_CONNECT_TIMEOUT: '60s',
     EVBUS_LEASE_TTL: '120s' });
 const steps = [eventSourceResumes, sparesABlockedDurable, refreshesExpandedJobs, datesAnEventThatRanEarly,
-    showsTheLagOfADurable, reportsAFailedTrace,
+    datesAnUnstoredEventThatRanEarly, showsTheLagOfADurable, showsWhatAStoppedDurableKeeps, findsBackslashesAndQuotes,
+    completesDatesAndReasons, reconnectsASilentLiveList, reportsAFailedTrace,
     isHealthy, publishesByKeyboard, publishesOnceForADoubleClick, showsMarkupAsText, showsNoData, filters, pauses,
     showsTheWay, searchesFurther, staysAtTheSearch, showsAFanOut,
     leavesTheWheelToThePage, answersTheOperatorsQuestions, sortsAndFollowsFindings, keepsFocusAndDetails,
@@ -1151,7 +1376,7 @@ const steps = [eventSourceResumes, sparesABlockedDurable, refreshesExpandedJobs,
     listsJobsOfAGroup, searchesBeyondTheList, tellsOfLargeEvents, limitsTokens, offersNoActionsWithoutTokens,
     flagsAFailingGroup, curesFindings, skipsAStalledEvent, reportsARefusedEvent, answersBeforeItStops,
     sharesQueries, tellsOfAnOutage, isQuiet, comesBackByItself, tellsWhatIsLost, publishesWithoutRedis,
-    asksForAToken, worksUnderASubPath, asksNoOtherHost];
+    showsAnOutageWithoutAdmin, publishesOnceInAnOutage, asksForAToken, worksUnderASubPath, asksNoOtherHost];
 let passed = 0;
 process.on('SIGTERM', () => {
     console.log(`FAILED: stopped in ${steps[passed]?.name ?? 'closing the browser'}, after ${process.uptime()} s`);

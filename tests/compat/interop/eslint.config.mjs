@@ -5,8 +5,8 @@ const readable = (...names) => Object.fromEntries(names.map((name) => [name, 're
 const globals = readable('AbortSignal', 'Blob', 'Buffer', 'console', 'fetch', 'process', 'setTimeout', 'structuredClone', 'URL',
     'URLSearchParams');
 const page = readable('AbortController', 'AbortSignal', 'document', 'Event', 'fetch', 'localStorage', 'location',
-    'clearTimeout', 'matchMedia', 'performance', 'sessionStorage', 'setInterval', 'setTimeout', 'URL', 'URLSearchParams',
-    'WebSocket', 'window', 'BroadcastChannel', 'EventSource', 'Option');
+    'clearTimeout', 'crypto', 'matchMedia', 'performance', 'sessionStorage', 'setInterval', 'setTimeout', 'URL',
+    'URLSearchParams', 'WebSocket', 'window', 'BroadcastChannel', 'EventSource', 'Option');
 
 export default [
     js.configs.recommended,

@@ -20,8 +20,9 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
     static atomic_int calls;
     if (strcmp(user, "flaky") == 0)
         return ++calls % 50 == 0 ? -1 : 0;
+    const char *reason = evbus_event_field(event, "error");
     if (strcmp(user, "nack") == 0)
-        return evbus_event_fail(event, -1, "no stock");
+        return evbus_event_fail(event, -1, reason ? reason : "no stock");
     if (strcmp(user, "once") == 0) {
         while (evbus_sub_stat(sub, "queued") < 2)
             usleep(1000);
@@ -32,7 +33,6 @@ static int handle(evbus_sub *sub, evbus_event *event, void *user)
         pause();
     if (strcmp(user, "fail") != 0)
         return strcmp(user, "error") == 0 ? -1 : 0;
-    const char *reason = evbus_event_field(event, "error");
     evbus_event_reject(event, reason ? reason : "card declined");
     return 0;
 }

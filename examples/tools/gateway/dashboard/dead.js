@@ -51,9 +51,7 @@ export function showDeadGroups(selected) {
 
 export function showReasons(letters) {
     const reasons = [...groupBy(letters, (one) => one.reason || 'No reason given')].sort((a, b) => b[1].length - a[1].length);
-    const list = table(reasons.slice(0, 5), { name: 'reasons', key: ([reason]) => reason, columns: [
-        ['Reason', ([reason]) => shorten(reason)],
-        numeric('Listed letters', ([, all]) => all.length),
-    ] });
+    const list = table(reasons.slice(0, 5), { name: 'reasons', key: ([reason]) => reason, details: ([reason]) => [reason],
+        columns: [['Reason', ([reason]) => shorten(reason)], numeric('Listed letters', ([, all]) => all.length)] });
     patch('dead-reasons', list && make('h2', {}, 'Most frequent reasons'), list);
 }

@@ -1,5 +1,6 @@
-// events.js - live events, the history, and publishing.
+// events.js - the view Events: live events and the history.
 import { ask, exact, token, UNLIMITED, whyNotLive } from './gateway.js';
+import { publish } from './publish.js';
 import { byId, make, plural, publicationOf, publicationText, readTime, say, time } from './text.js';
 import { link } from './view.js';
 
@@ -8,6 +9,7 @@ const KEPT = 1000; // for the filter by text
 const KEPT_LENGTH = 16 * 1024 * 1024; // characters
 const SHOW_EVERY_MS = 250;
 const AGAIN_MS = 2000;
+const PING_MS = 15000; // also the time for an answer
 
 const correlationOf = (event) => String(event.correlationId ?? event.eventId ?? '');
 const shorten = (id) => (id.length > 16 ? `…${id.slice(-12)}` : id);
@@ -30,14 +32,15 @@ function dataOf(event, ...more) {
 }
 
 // One Tab stop a row: the keyboard finds the second button in the details.
-function eventRow(event) {
+/** @type {(event: any, bounds: import('./text.js').Bounds) => Element} */
+function eventRow(event, bounds) {
     const id = correlationOf(event);
     const onclick = () => { location.hash = link('trace', '', { id }).hash; };
     const wayButton = (text, tabIndex) =>
         make('button', { type: 'button', title: id, tabIndex, onclick }, text);
     const way = wayButton(shorten(id), -1);
     way.setAttribute('aria-label', `Show the trace of ${id}`);
-    return make('li', {}, make('time', {}, publicationText(event)), make('strong', {}, String(event.type)),
+    return make('li', {}, make('time', {}, publicationText(event, bounds)), make('strong', {}, String(event.type)),
         make('span', {}, String(event.source ?? '')), way, dataOf(event, wayButton('Show trace', 0)));
 }
 
@@ -45,17 +48,28 @@ function eventRow(event) {
 
 // The last `fresh` of the events `seen` are not in the list yet. A string among them describes an interruption.
 const nothing = () => ({ seen: [], length: 0, fresh: 0, lost: 0, gap: '', isSubscribed: false });
-const live = { ...nothing(), socket: null, type: '>', text: '', isPaused: false, state: '' };
+const live = { ...nothing(), socket: null, type: '>', text: '', isPaused: false, state: '',
+    watch: 0, isPinged: false, heardAt: 0, clockOffset: 0 };
+
+/** @type {WeakMap<object, number>} When each event arrived, by the gateway's clock. */
+const arrivals = new WeakMap();
 
 export const isLive = () => live.socket?.readyState === WebSocket.OPEN;
 
 /** @type {(entry: object | string) => boolean} */
 const isEvent = (entry) => typeof entry !== 'string';
 
-/** @type {(entry: object | string) => Element} */
-const liveRow = (entry) => (isEvent(entry) ? eventRow(entry) : make('li', { className: 'gap' }, entry));
+/** @type {(entry: any) => Element} */
+const liveRow = (entry) => (isEvent(entry) ? eventRow(entry, { arrivedAt: arrivals.get(entry) })
+    : make('li', { className: 'gap' }, entry));
 
-const hasText = (event) => !live.text || JSON.stringify(event).toLowerCase().includes(live.text);
+/** @type {(event: object) => boolean} The text may be a part of the JSON, or of a string before it was escaped. */
+function hasText(event) {
+    if (!live.text)
+        return true;
+    const json = JSON.stringify(event).toLowerCase();
+    return json.includes(live.text) || json.includes(JSON.stringify(live.text).slice(1, -1));
+}
 
 // The list stands still for as long: a moving row is hard to click.
 const isInUse = () => byId('live-events').matches(
@@ -99,7 +113,7 @@ function keep(event, length) {
 /** @type {(cause: string) => void} Marks the place in the list, once for each interruption. */
 function interrupt(cause) {
     if (live.isSubscribed)
-        keep(`${cause} at ${time(Date.now())}: events may be missing here. Search the history for them.`, 0);
+        keep(`${cause} at ${time(live.heardAt)}: events may be missing here. Search the history for them.`, 0);
     live.isSubscribed = false;
 }
 
@@ -108,7 +122,12 @@ const messages = {
         live.isSubscribed = true;
         live.state = `New events of ${pattern} appear here, newest first. Click the list to scroll it.`;
     },
-    event: ({ pattern, event }, length) => pattern === live.type && keep(event, length),
+    event: ({ pattern, event }, length) => {
+        arrivals.set(event, Date.now() + live.clockOffset);
+        if (pattern === live.type)
+            keep(event, length);
+    },
+    pong: ({ timestamp }) => { live.clockOffset = Date.parse(timestamp) - Date.now(); },
     lost: ({ data }) => { live.lost += data.count; },
     gap: ({ data }) => { live.gap = `Events may be missing: ${data.reason ?? data.cause}.`; },
     error: ({ error }) => {
@@ -119,26 +138,47 @@ const messages = {
 
 const tell = (type, pattern) => isLive() && live.socket.send(JSON.stringify({ type, pattern }));
 
+/** @type {(wasOpen: boolean) => Promise<void>} A silent socket can take minutes to close, so this does not wait for it. */
+async function reconnect(wasOpen) {
+    Object.assign(live.socket, { onopen: null, onmessage: null, onclose: null }).close();
+    clearTimeout(live.watch);
+    interrupt('Disconnected');
+    live.state = 'Disconnected. Missed events are in the history.';
+    const why = wasOpen ? null : await whyNotLive(live.type).catch(() => null);
+    if (why)
+        live.state = `Denied: ${why}.`;
+    setTimeout(connect, AGAIN_MS);
+}
+
+// A page cannot see the gateway's own pings. Periods are counted, not timed, because a hidden tab's timers run late.
+function watch() {
+    if (live.isPinged) {
+        reconnect(true);
+        return;
+    }
+    live.isPinged = true;
+    tell('ping');
+    live.watch = setTimeout(watch, PING_MS);
+}
+
 function connect() {
     const query = token() ? `?access_token=${encodeURIComponent(token())}` : '';
     let wasOpen = false;
     live.socket = new WebSocket(new URL(`ws${query}`, location.href).href.replace(/^http/, 'ws'));
     live.socket.onopen = () => {
         wasOpen = true;
+        tell('ping');
         tell('subscribe', live.type);
     };
     live.socket.onmessage = ({ data }) => {
         const message = JSON.parse(data, exact);
+        live.isPinged = false;
+        live.heardAt = Date.now();
         messages[message.type]?.(message, data.length);
     };
-    live.socket.onclose = async () => {
-        interrupt('Disconnected');
-        live.state = 'Disconnected. Missed events are in the history.';
-        const why = wasOpen ? null : await whyNotLive(live.type).catch(() => null);
-        if (why)
-            live.state = `Denied: ${why}.`;
-        setTimeout(connect, AGAIN_MS);
-    };
+    live.socket.onclose = () => reconnect(wasOpen);
+    live.isPinged = false;
+    watch();
 }
 
 function filterLive(form) {
@@ -177,10 +217,14 @@ export function reachText({ redisAvailable, memorySince }) {
     return `Without Redis, only events in this gateway's memory can be found${reach}. `;
 }
 
+/** @type {(search: any) => import('./text.js').Bounds} */
+const boundsOf = ({ metadata }) => ({ foundAt: Date.parse(metadata.timestamp) });
+
 /** @param {{ events: any[], metadata?: any, hasMore?: boolean }} search as findMore() has filled it in */
 function showPast({ events, metadata, hasMore }) {
-    const [newest, oldest] = [events[0], events.at(-1)].map((event) => event && time(publicationOf(event).at));
-    const found = events.length ? `${plural(events.length, 'event')}, ${oldest} to ${newest}.` : 'No events found.';
+    const moments = events.map((event) => publicationOf(event, boundsOf({ metadata })).at).filter(Boolean);
+    const span = moments.length ? `, ${time(moments.at(-1))} to ${time(moments[0])}` : '';
+    const found = events.length ? `${plural(events.length, 'event')}${span}.` : 'No events found.';
     const warning = metadata.warning ? ` ${metadata.warning}.` : '';
     say('history-what', `${reachText(metadata)}${found}${hasMore ? ' There are older events.' : ''}${warning}`);
     byId('history-head').hidden = events.length === 0;
@@ -211,7 +255,7 @@ async function search(form) {
     if (mine !== past)
         return;
     const isFound = Array.isArray(found);
-    byId('history-events').replaceChildren(...(isFound ? found.map(eventRow) : []));
+    byId('history-events').replaceChildren(...(isFound ? found.map((event) => eventRow(event, boundsOf(mine))) : []));
     byId('history-head').hidden = byId('older').hidden = true;
     if (isFound)
         showPast(mine);
@@ -223,39 +267,13 @@ async function search(form) {
 async function showOlder() {
     const mine = past;
     byId('older').disabled = true;
-    const rows = (await findMore(mine).finally(() => { byId('older').disabled = false; })).map(eventRow);
+    const rows = (await findMore(mine).finally(() => { byId('older').disabled = false; }))
+        .map((event) => eventRow(event, boundsOf(mine)));
     if (mine !== past)
         return;
     byId('history-events').append(...rows);
     showPast(mine);
     rows[0]?.querySelector('summary').focus();
-}
-
-// ---- publishing ----
-
-/** @type {(body: string) => Promise<any>} Waits for Redis, unless the gateway has none. */
-async function send(body) {
-    try {
-        return await ask('api/events/publish?confirm=yes', { method: 'POST', body });
-    } catch (error) {
-        if (!error.message.startsWith('the gateway has no Redis'))
-            throw error;
-        return ask('api/events/publish', { method: 'POST', body });
-    }
-}
-
-// The data go out as they were typed: numbers keep all their digits.
-async function publish(form) {
-    const { type, correlation, data } = form.elements;
-    const text = data.value.trim();
-    JSON.parse(text || 'null');
-    const id = correlation.value.trim();
-    const head = JSON.stringify({ type: type.value.trim(), ...(id && { correlationId: id }) });
-    say('publish-what', 'Publishing …');
-    const { event, publishedTo } = await send(text ? `${head.slice(0, -1)},"payload":${text}}` : head);
-    byId('publish-what').classList.remove('error'); // an earlier request may have failed meanwhile
-    say('publish-what', `Published ${event.type} at ${time(event.timestamp)}` +
-        `${publishedTo.redis ? '' : ', to clients of this gateway only'}. Id: ${event.id}`);
 }
 
 // ---- all ----

@@ -64,11 +64,21 @@ export async function ask(path, options = {}, reviver = undefined) {
     return ask(path, options, reviver);
 }
 
+/** @type {() => Promise<string>} The readiness probe needs no token, and has its figures with status 503 too. */
+export async function askMode() {
+    const response = await fetch('health/ready', { signal: AbortSignal.timeout(PATIENCE_MS) });
+    const { connected, redisEnabled } = (await response.json()).checks.eventBus;
+    if (!redisEnabled)
+        return 'local-only';
+    return connected ? 'connected' : 'degraded';
+}
+
 // WebSocket says only that it failed. An event stream, which needs the same rights, says why.
 export async function whyNotLive(type) {
     const stop = new AbortController();
     const headers = token() ? { Authorization: `Bearer ${token()}` } : {};
     const path = `events?type=${encodeURIComponent(type)}`;
+    setTimeout(() => stop.abort(), PATIENCE_MS);
     const response = await fetch(path, { headers, signal: stop.signal });
     const why = response.ok ? null : await reason(response);
     stop.abort();

@@ -2,12 +2,12 @@
 import { showDurables } from './durables.js';
 import { showEvents } from './events.js';
 import { fleet, startFleet } from './fleet.js';
-import { ask, askForToken, Refusal } from './gateway.js';
+import { ask, askForToken, askMode, Refusal } from './gateway.js';
 import { showGroups } from './groups.js';
 import { showDead, showJobs, showScheduled } from './jobs.js';
 import { showFleet, showTypes } from './services.js';
 import { gatewayMode, isAway, show, showRedis, showSlow } from './status.js';
-import { byId, count, duration, make, say, time } from './text.js';
+import { byId, count, duration, say, time } from './text.js';
 import { showTrace } from './trace.js';
 import { showVerdict } from './verdict.js';
 import { permissions, report, route, sum } from './view.js';
@@ -17,7 +17,7 @@ const EVERY_MS_AWAY = 1000; // its countdown is short
 let sampled = 0; // seconds whose rates are here
 let heard = Date.now();
 let isCut = false;
-let isRefused = false;
+let refusal = ''; // why the gateway denies this page its state
 
 // ---- views ----
 
@@ -26,17 +26,25 @@ const views = { fleet: showFleet, types: showTypes, groups: showGroups, durables
 
 const currentView = () => (Object.hasOwn(views, route().name) ? route().name : 'fleet');
 
+/** @type {(view: string) => void} */
+function showRefusal(view) {
+    const isAllowed = ['events', 'trace'].includes(view) && refusal.includes('scope "admin"');
+    byId('denied').hidden = !refusal || isAllowed;
+    say('denied-why', refusal);
+}
+
 function showView() {
     const view = currentView();
     const dead = sum(fleet.groups.data ?? [], (one) => one.dead);
-    showVerdict(isCut, view);
+    showVerdict(isCut, Boolean(refusal), view);
+    showRefusal(view);
     for (const name of Object.keys(views)) {
         byId(`view-${name}`).hidden = name !== view;
         byId(`to-${name}`).ariaCurrent = name === view ? 'page' : null;
     }
     byId('jobs-bar').hidden = !['jobs', 'dead', 'scheduled'].includes(view);
     byId('read-only').hidden = !permissions.isReadOnly || !['groups', 'durables', 'jobs', 'dead', 'scheduled'].includes(view);
-    byId('redis').hidden = view !== 'gateway' && !isRefused && !isAway() && gatewayMode() !== 'local-only';
+    byId('redis').hidden = view !== 'gateway' && !isAway() && gatewayMode() !== 'local-only';
     say('dead-count', dead ? count(dead) : '');
     views[view](Object.fromEntries(route().parameters));
 }
@@ -61,36 +69,32 @@ function showCut() {
     say('cut-detail', isCut ? `The figures are ${duration(Date.now() - heard)} old. The page reconnects automatically.` : '');
 }
 
-// The token is valid, but lacks the scope.
-function showRefusal(error) {
-    const other = make('button', { onclick: () => askForToken(error.message) }, 'Use another token');
-    say('redis-what', 'Access denied');
-    if (!byId('redis-detail').textContent.startsWith(error.message))
-        byId('redis-detail').replaceChildren(`${error.message} `, other);
-}
-
-// A token that is limited to some types gets no statistics.
+// A token that is limited to some types, or lacks the scope admin, gets only the mode.
 async function askGateway() {
-    const state = await ask(`dashboard/state?after=${sampled}`);
-    return [state, state.limited ? null : await ask('stats')];
+    try {
+        const state = await ask(`dashboard/state?after=${sampled}`);
+        return [state, state.limited ? null : await ask('stats')];
+    } catch (error) {
+        if (!(error instanceof Refusal) || error.status >= 500) // a proxy may have answered
+            throw error;
+        return [{ mode: await askMode().catch(() => 'unknown'), limited: true, refusal: error.message }, null];
+    }
 }
 
 function showAnswers([state, stats]) {
     sampled = state.limited || state.sampled < sampled ? 0 : state.sampled; // another gateway has its own count
+    refusal = state.refusal ?? '';
     permissions.isReadOnly = Boolean(state.read_only);
     show(state, stats);
 }
 
 async function refresh() {
     const answers = await askGateway().catch((error) => error);
-    isRefused = answers instanceof Refusal && answers.status < 500; // else a proxy may have answered
-    isCut = answers instanceof Error && !isRefused;
+    isCut = answers instanceof Error;
     if (!isCut)
         heard = Date.now();
     showCut();
-    if (isRefused)
-        showRefusal(answers);
-    else if (!isCut)
+    if (!isCut)
         showAnswers(answers);
     setTimeout(refresh, isAway() ? EVERY_MS_AWAY : EVERY_MS);
     showView();
@@ -103,7 +107,8 @@ document.addEventListener('click', ({ target }) => { // a link to the current ad
     if (/** @type {Element} */ (target).closest('a')?.href === location.href)
         window.dispatchEvent(new Event('hashchange'));
 });
+byId('denied-token').addEventListener('click', () => askForToken(refusal));
 byId('outcome-close').addEventListener('click', () => report(''));
-setInterval(() => (isCut ? showCut() : isRefused || showRedis()), 1000);
+setInterval(() => (isCut ? showCut() : showRedis()), 1000);
 await refresh();
 startFleet();

@@ -7,7 +7,7 @@ import { alarming, badge, numeric, patch, stateColumn, table } from './view.js';
 const FULL = 0.8; // of a limit: from here on it needs action
 
 let state = null;
-let stats = null; // stays null with a token that is limited to some types
+let stats = null; // stays null with a token that is limited to some types, or lacks the scope admin
 let at = 0; // when the state came, of performance.now()
 let heard = 0; // the same, of the clock
 
@@ -39,9 +39,10 @@ function describe(passed) {
 
 function showLimited() {
     const titles = { degraded: 'Redis is unreachable', 'local-only': 'Redis is not configured',
-        closed: 'The gateway is shutting down' };
+        closed: 'The gateway is shutting down', unknown: 'The state of Redis is unknown' };
     say('redis-what', titles[state.mode] ?? 'Redis is connected');
-    say('redis-detail', "The gateway's health and statistics need a token for all event types.");
+    const limit = state.refusal ? '' : "The gateway's health and statistics need a token for all event types.";
+    say('redis-detail', isAway() ? 'No events of other services arrive, and searches are incomplete.' : limit);
     byId('redis-next').hidden = true;
     byId('redis').classList.toggle('bad', isAway());
 }

@@ -3,6 +3,7 @@
 const grouped = new Intl.NumberFormat('en');
 const clock = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit', hourCycle: 'h23' });
 const calendar = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
+const fullCalendar = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short', year: 'numeric' });
 
 /** @type {(id: string) => any} The kind of element depends on the id. */
 export const byId = (id) => document.getElementById(id);
@@ -87,7 +88,7 @@ export function settingMs(text) {
     return Number(number) * (units[unit] ?? 1);
 }
 
-// Of this browser's clock and time zone; with the day if it is not today.
+// Of this browser's clock and time zone; with the day if it is not today, and the year if it is another.
 export function time(moment) {
     const date = new Date(moment);
     if (Number.isNaN(date.getTime()))
@@ -95,7 +96,7 @@ export function time(moment) {
     const text = clock.format(date);
     if (date.toDateString() === new Date().toDateString())
         return text;
-    return `${calendar.format(date)} ${text}`;
+    return `${(date.getFullYear() === new Date().getFullYear() ? calendar : fullCalendar).format(date)} ${text}`;
 }
 
 const SKEW_MS = 5000; // between the clocks of a publisher and Redis
@@ -111,13 +112,23 @@ export function publishedAt(timestamp, storedAt) {
 
 /** @typedef {{ timestamp: string, position?: string }} Dated */
 
-/** @type {(event: Dated) => { at: number, dueAt?: number }} A position begins with the time at which Redis stored it. */
-export const publicationOf = ({ timestamp, position }) => publishedAt(timestamp, parseInt(position));
+/** @typedef {{ arrivedAt?: number, foundAt?: number }} Bounds For events without a position; by the gateway's clock. */
 
-/** @type {(event: Dated) => string} */
-export function publicationText(event) {
-    const { at, dueAt } = publicationOf(event);
-    return dueAt ? `${time(at)} (was due at ${time(dueAt)})` : time(event.timestamp);
+/**
+ * A position begins with the time at which Redis stored the event. `at` is missing if nothing dates an early event.
+ * @type {(event: Dated, bounds?: Bounds) => { at?: number, dueAt?: number }}
+ */
+export function publicationOf({ timestamp, position }, { arrivedAt, foundAt } = {}) {
+    if (position || arrivedAt)
+        return publishedAt(timestamp, position ? parseInt(position) : arrivedAt);
+    const { at, dueAt } = publishedAt(timestamp, foundAt);
+    return dueAt ? { dueAt } : { at };
+}
+
+/** @type {(event: Dated, bounds?: Bounds) => string} */
+export function publicationText(event, bounds) {
+    const { at, dueAt } = publicationOf(event, bounds);
+    return dueAt ? `${at ? time(at) : 'early'} (was due at ${time(dueAt)})` : time(event.timestamp);
 }
 
 // Moments that hardly differ are the same one: the answer took its time.
@@ -130,14 +141,14 @@ export function steady(name, moment) {
 
 // What time() has written, for the gateway; other text as it is. A moment that has not come yet was a day or year ago.
 export function readTime(text) {
-    const [, day, hour] = /^(?:(\d\d? [a-z]{3})[a-z]* )?(\d\d?:\d\d(?::\d\d)?)$/i.exec(text) ?? [];
+    const [, day, year, hour] = /^(?:(\d\d? [a-z]{3})[a-z]* (?:(\d{4}) )?)?(\d\d?:\d\d(?::\d\d)?)$/i.exec(text) ?? [];
     const now = new Date();
-    const date = new Date(`${day ? `${day} ${now.getFullYear()}` : now.toDateString()} ${hour}`);
+    const date = new Date(`${day ? `${day} ${year ?? now.getFullYear()}` : now.toDateString()} ${hour}`);
     if (Number.isNaN(date.getTime()))
         return text;
-    if (date > now && day)
+    if (date > now && day && !year)
         date.setFullYear(date.getFullYear() - 1);
-    else if (date > now)
+    else if (date > now && !day)
         date.setDate(date.getDate() - 1);
     return date.toISOString();
 }

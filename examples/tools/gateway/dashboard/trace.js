@@ -3,12 +3,12 @@ import { dataText, reachText } from './events.js';
 import { nameOf } from './fleet.js';
 import { ask, exact, UNLIMITED } from './gateway.js';
 import { dueInMs, stateBadge } from './jobs.js';
-import { byId, command, duration, make, milliseconds, plural, publicationOf, say, time } from './text.js';
+import { byId, command, duration, make, milliseconds, plural, say, time } from './text.js';
 import { button, keyed, link, note, patch, render } from './view.js';
 
 /**
  * @typedef {import('./search.js').Job} Job
- * @typedef {{ event: any, jobs: Job[], scheduled: boolean, depth: number }} Step
+ * @typedef {{ event: any, jobs: Job[], scheduled: boolean, depth: number, publishedMs?: number }} Step
  * @typedef {{ id: string, steps: Step[], warnings: string[], opened: Set<string>, at: number,
  *     isLoading: boolean, hasFailed?: boolean, timer?: number }} Trace
  */
@@ -56,20 +56,31 @@ function jobOf(job) {
         job.reason ? make('b', { className: 'error' }, `Last failure: ${job.reason}`) : '');
 }
 
+/** @type {(steps: Step[]) => number | undefined} The time from which the offsets count. */
+const beginOf = (steps) => steps.find((step) => step.publishedMs)?.publishedMs;
+
 /** @type {(step: Step, begin: number) => Element} */
-function rowOf({ event, jobs, depth, scheduled }, begin) {
+function timeOf({ event, scheduled, publishedMs }, begin) {
+    const due = `due at ${time(event.timestamp)}`;
+    if (!publishedMs)
+        return make('time', {}, scheduled ? due : `published early (was ${due})`);
+    const after = publishedMs - begin;
+    const offset = `${after < 0 ? '−' : '+'}${(Math.abs(after) < 60000 ? milliseconds : duration)(Math.abs(after))}`;
+    return make('time', { title: time(publishedMs) }, offset, Date.parse(event.timestamp) > publishedMs ? ` (was ${due})` : '');
+}
+
+/** @type {(step: Step, begin: number) => Element} */
+function rowOf(step, begin) {
+    const { event, jobs, depth, scheduled } = step;
     const key = `${scheduled} ${event.type} ${event.eventId}`;
-    const { at, dueAt } = publicationOf(event);
-    const after = at - begin || 0;
     const open = current.opened.has(key);
     const onclick = (click) => {
         click.preventDefault();
         current.opened[open ? 'delete' : 'add'](key);
         render();
     };
-    const offset = `${after < 0 ? '−' : '+'}${(Math.abs(after) < 60000 ? milliseconds : duration)(Math.abs(after))}`;
     const head = make('p', {}, make('strong', {}, String(event.type)), ' ', make('span', {}, String(event.source ?? '')), ' ',
-        make('time', { title: time(at) }, scheduled ? `due at ${time(at)}` : offset, dueAt ? ` (was due at ${time(dueAt)})` : ''));
+        timeOf(step, begin));
     const data = make('details', { open }, make('summary', { onclick }, dataText(event).slice(0, 300)),
         open ? make('pre', {}, JSON.stringify(event, null, 2)) : '');
     const indents = Array.from({ length: Math.min(depth, DEPTH_MOST) }, () => make('i'));
@@ -89,8 +100,8 @@ function summaryOf({ steps, warnings, hasFailed, at }) {
     const services = new Set(steps.map(({ event }) => event.source)).size;
     const unfinished = steps.flatMap((step) => step.jobs).length;
     const jobs = unfinished ? `; ${plural(unfinished, 'unfinished job')}` : '';
-    return `${plural(steps.length, 'event')} of ${plural(services, 'service')}, ` +
-        `${steps[0].scheduled ? 'due' : 'starting'} at ${time(publicationOf(steps[0].event).at)}${jobs}.`;
+    const start = beginOf(steps) ? `, starting at ${time(beginOf(steps))}` : '';
+    return `${plural(steps.length, 'event')} of ${plural(services, 'service')}${start}${jobs}.`;
 }
 
 /** @type {(parameters: Record<string, string>) => void} */
@@ -103,7 +114,8 @@ export function showTrace({ id = '' }) {
     }
     const { steps, warnings, at } = current;
     say('trace-what', at ? summaryOf(current) : id ? 'Searching …' : 'Enter a correlation id.');
-    patch('trace-events', ...steps.map((step) => rowOf(step, publicationOf(steps[0].event).at)));
+    const begin = beginOf(steps);
+    patch('trace-events', ...steps.map((step) => rowOf(step, begin)));
     patch('trace-notes', ...warnings.map((text) => note(text, 'error')), at && make('p', { className: 'remark' },
         `Result of ${time(at)}. Each event is shown under its cause. `,
         button('Search again', null, () => load(current))));

@@ -20,7 +20,7 @@ import {
     STATES
 } from './fleet.js';
 import { gatewayMode } from './status.js';
-import { byId, count, duration, make, plural } from './text.js';
+import { byId, count, duration, make, plural, size } from './text.js';
 import { badge, groupBy, keyed, link, patch, remedyLine, some, sum } from './view.js';
 
 const FULL = 0.8; // of a limit
@@ -217,17 +217,23 @@ export function isFallingBehind({ type, group, waiting, paused, members }) {
     return !paused && members.length > 0 && before > 0 && waiting >= before + GROWTH;
 }
 
+/** @type {(durable: any) => string} The lag counts events of all types, but is 0 if none of them matches the pattern. */
+function describeDurable({ name, lag_events: events, lag_ms: ms, kept_bytes: bytes }) {
+    const lag = events ? `up to ${plural(events, 'event')} and ${duration(ms)} behind` : 'no backlog';
+    return `${name} (${lag}${bytes ? `; keeps about ${size(bytes)} of the history` : ''})`;
+}
+
 function durableFindings() {
     const all = fleet.durables.data ?? [];
-    const lag = (one) => `${one.name} (${plural(one.lag_events, 'event')} of all types, ${duration(one.lag_ms)} behind)`;
     const free = (kind) => all.filter((one) => one.kind === kind && !one.holder);
     return [
         finding('bad', 'durables', all.filter((one) => one.trimmed),
             (n) => `History trimmed past ${plural(n, 'checkpoint')}`, (one) => one.name),
         finding('warn', 'durables', all.filter((one) => one.holder && one.lag_ms >= LAG_MS && !isReportedByHolder(one)),
-            (n) => `${plural(n, 'durable')} lagging`, lag),
-        finding('warn', 'durables', free('durable'), (n) => `${plural(n, 'durable')} without a holder`, lag, remedies.start),
-        finding('warn', 'durables', free('leader'), (n) => `${plural(n, 'election')} without a leader`, (one) => one.name,
+            (n) => `${plural(n, 'durable')} lagging`, describeDurable),
+        finding('warn', 'durables', free('durable'), (n) => `${plural(n, 'durable')} without a holder`, describeDurable,
+            remedies.start),
+        finding('warn', 'durables', free('leader'), (n) => `${plural(n, 'election')} without a leader`, describeDurable,
             remedies.start),
     ];
 }
@@ -246,7 +252,7 @@ function unknowns() {
     ];
 }
 
-function verdict(isCut) {
+function verdict(isCut, isRefused) {
     const findings = [];
     if (isCut)
         return { level: 'unknown', title: 'Fleet state unknown: the gateway is unreachable', findings };
@@ -254,6 +260,8 @@ function verdict(isCut) {
         return { level: 'bad', title: 'Fleet state unknown: Redis is unreachable', findings };
     if (gatewayMode() === 'local-only')
         return { level: '', title: 'No fleet: this gateway runs without Redis', findings };
+    if (isRefused) // the page reports that once, and only above the views that it affects
+        return { level: '', title: '', findings };
     const all = [...serviceFindings(), ...groupFindings(), ...durableFindings(), ...unknowns()].filter(Boolean);
     findings.push(...['bad', 'unknown', 'warn'].flatMap((level) => all.filter((one) => one.level === level)));
     if (findings.length > 0) {
@@ -276,8 +284,9 @@ function tally(findings) {
     return `The fleet has ${new Intl.ListFormat('en').format(parts)}`;
 }
 
-export function showVerdict(isCut, view) {
-    const { level, title, findings } = verdict(isCut);
+export function showVerdict(isCut, isRefused, view) {
+    const { level, title, findings } = verdict(isCut, isRefused);
+    byId('verdict').hidden = !title;
     byId('verdict').className = `note ${level} ${view === 'fleet' ? '' : 'brief'}`;
     patch('verdict-what', findings.length === 0 ? title : view === 'fleet' ? tally(findings) : link('fleet', title));
     patch('findings', ...findings.map((one) => keyed(one.title.replace(/[\d,]+|s\b/g, ''), make('li', {},
