@@ -75,8 +75,9 @@ static void create_group(const char *pattern)
 {
     evbus *worker = open_bus(NULL, NULL);
     evbus_queue *queue = evbus_queue_open(worker, "size=4");
-    must_confirm(evbus_queue_subscribe(queue, pattern, "group=g", 0));
+    evbus_sub *sub = must_confirm(evbus_queue_subscribe(queue, pattern, "group=g", 0));
     evbus_queue_free(queue);
+    evbus_unsubscribe(sub);
     must_close(worker);
 }
 
@@ -267,7 +268,7 @@ START_TEST(copies_leave_the_last_eighth_to_other_writes)
     server_command(server, "SETRANGE other %d x", 36 * MIB);
     restart_producer();
     evbus_queue *queue = evbus_queue_open(producer, "size=4");
-    must_confirm(evbus_queue_subscribe(queue, "job.a", "group=g", 0));
+    evbus_sub *sub = must_confirm(evbus_queue_subscribe(queue, "job.a", "group=g", 0));
     pass_heartbeat();
     long long paced = count_copies();
 
@@ -279,6 +280,7 @@ START_TEST(copies_leave_the_last_eighth_to_other_writes)
     pass_heartbeat();
     ck_assert_int_eq(count_copies() > paced + EVENTS_PER_MIB, copies[_i].is_hurried);
     evbus_queue_free(queue);
+    evbus_unsubscribe(sub);
 }
 END_TEST
 

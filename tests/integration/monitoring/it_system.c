@@ -354,7 +354,8 @@ START_TEST(long_dead_letter_line_keeps_the_correlation_id)
     evbus_set_log(NULL, EVBUS_LOG_WARNING, write_diary, &diary);
     evbus *bus = server_bus(server, NULL);
     evbus_queue *queue = evbus_queue_open(bus, NULL);
-    must_confirm(evbus_queue_subscribe(queue, text, "group=mail retries=0 ack=explicit", 0));
+    evbus_sub *sub =
+        must_confirm(evbus_queue_subscribe(queue, text, "group=mail retries=0 ack=explicit", 0));
 
     evbus_set_thread_correlation(text + 1);
     publish_with_id(bus, text, text, 0);
@@ -365,6 +366,7 @@ START_TEST(long_dead_letter_line_keeps_the_correlation_id)
     evbus_event_unref(job);
     expect_ending(&diary, "or `evbus dead list`; correlation=", text + 1);
     evbus_queue_free(queue);
+    evbus_unsubscribe(sub);
     bus_end(bus);
     server_free(server);
 }
