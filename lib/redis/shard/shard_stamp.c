@@ -77,6 +77,13 @@ static char *copy_text(struct evb_reply *reply, char *to)
 
 static void on_master(const struct evb_reply *reply, void *user);
 
+static bool ask_master(struct evb_redis *redis)
+{
+    struct evb_args args = {};
+    EVB_WORDS(&args.keys, redis->stream.keys[EVB_KEY_PARTITIONS]);
+    return evb_asks_run(&redis->asks, EVB_SCRIPT_MASTER, &args, on_master, redis);
+}
+
 static bool hold(struct evb_redis *redis, const struct message *message)
 {
     size_t size = sizeof(struct evb_held_message) + message->channel.length +
@@ -88,10 +95,7 @@ static bool hold(struct evb_redis *redis, const struct message *message)
     char *next = copy_text(&held->message.channel, held->texts);
     copy_text(&held->message.pattern, copy_text(&held->message.payload, next));
 
-    struct evb_args args = {0};
-    EVB_WORDS(&args.keys, redis->stream.keys[EVB_KEY_PARTITIONS]);
-    if (!redis->held_bytes &&
-        !evb_asks_run(&redis->asks, EVB_SCRIPT_MASTER, &args, on_master, redis)) {
+    if (!redis->held_bytes && !ask_master(redis)) {
         evb_free(held);
         return false;
     }
