@@ -13,6 +13,7 @@ from logs import Call, Event, Process, Run, Span, Subscription
 
 CHECKPOINT_TICKS = 25  # five times as long as saving a checkpoint should take
 PREFETCH_SECONDS = 3  # how long a process may work on what it had fetched before a fault
+LOOKUP_SECONDS = 18  # how long a member may hold the jobs that it fetches after a rollback, before it starts them
 RETRY_SECONDS = 0.04  # group.retry.delay
 REREAD_SECONDS = 60  # before a checkpoint whose position is gone
 
@@ -246,7 +247,10 @@ def work_duplicates(run: Run) -> Iterator[Finding]:
     """A group or claim repeats an event only after a rollback, or if its process died, stalled or lost Redis."""
     for team in teams(run, "group", "claim"):
         for previous, call in repeated_calls(run, team):
-            first = max(previous.begin - PREFETCH_SECONDS, min(sub.created for sub in team))
+            may_be_held = call.sub.kind == "group" and overlaps(
+                rollback_spans(run, LOOKUP_SECONDS), previous.begin, previous.begin)
+            fetched = previous.begin - PREFETCH_SECONDS - (LOOKUP_SECONDS if may_be_held else 0)
+            first = max(fetched, min(sub.created for sub in team))
             last = min(call.begin, previous.end + PREFETCH_SECONDS)
             troubles = troubles_of(run, previous.process) + call.process.stalls
             if not rollbacks(run, call.event) and not overlaps(troubles, first, last):

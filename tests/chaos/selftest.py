@@ -83,6 +83,7 @@ BASE[BASE.index("d.1 1.1 confirmed durable")] = "d.1 1.1 refused durable"
 # An edit that begins with "-" removes the lines that contain the rest. Any other edit adds a line.
 ROLLBACK = ["journal 2.5 outage", "journal 2.5 cut", "journal 3.5 kept 0 2000-1", "journal 3.6 silent",
             "journal 4 replaced kill", "journal 4.5 repaired"]
+HELD_TWICE = ["-group p.1:"] + call("c.1", 12, "group", 1) + call("d.1", 12.2, "group", 1) + call("c.1", 13, "group", 2)
 SILENTLY_LOST = ROLLBACK + ["-stored p.1:2"]
 LOST = SILENTLY_LOST + [gap(2, 4, "rolled-back")]
 NO_WINDOW = ["p.1 0 setting failover.window 0"]
@@ -768,6 +769,9 @@ CASES: list[tuple[str, list[str], str]] = [
      call("d.1", 9, "durable", 2), ""),
     ("it still had the lease", LOST_NAME, "checkpoint-duplicates"),
     ("a group repeats", call("d.1", 5, "group", 2), "work-duplicates"),
+    ("two members hold a job that survived a rollback", HELD_TWICE + ROLLBACK, ""),
+    ("no member holds it after a mere outage", HELD_TWICE + ["journal 2.5 outage", "journal 4.5 repaired"],
+     "work-duplicates"),
     ("a group repeats after a kill", killed("c.1", 3.6) + call("d.1", 5, "group", 2), ""),
     ("one key in two members", ["-group p.1:2"] + call("d.1", 2.15, "group", 2), "key-exclusivity"),
     ("two leaders", ["-leader p.1:2"] + call("d.1", 2.15, "leader", 2, 8), "one-holder"),
