@@ -1,7 +1,7 @@
 # Programs with event buses of their own beside this library. Each is built or copied to where its packages are.
 BB := $(B)/beside
 BESIDE_NPM := ioredis@6.2.0 cloudevents@10.0.0 eslint@10.17.0 @eslint/js@10.0.1 playwright-core@1.66.1 \
-	axe-core@4.14.2
+	puppeteer-core@26.4.0 axe-core@4.14.2
 
 $(BB)/member: tests/compat/interop/member.c $(B)/libevbus.a | $(B)/jansson.ok
 	@mkdir -p $(@D)

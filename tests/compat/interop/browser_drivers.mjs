@@ -2,7 +2,8 @@
 // EVB_TEST_CHROMIUM, EVB_TEST_FIREFOX: the browser, if it is not in PATH.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chromium, firefox } from 'playwright-core';
+import { chromium } from 'playwright-core';
+import puppeteer from 'puppeteer-core';
 
 /**
  * @typedef {object} Page has its own cookies and connections
@@ -20,46 +21,66 @@ import { chromium, firefox } from 'playwright-core';
  * @property {number} deadlineMs
  */
 
-/** @type {(browser: import('playwright-core').Browser, host: Host) => Browser} */
-const withPlaywright = (browser, { deadlineMs }) => ({
-    async open(url) {
-        const page = await browser.newPage({ ignoreHTTPSErrors: true });
-        page.setDefaultTimeout(deadlineMs);
-        await page.goto(url);
-        return {
-            evaluate: (script) => page.evaluate(script),
-            click: (selector) => page.click(selector),
-            close: () => page.close(),
-        };
-    },
-    close: () => browser.close(),
-});
+// Both libraries turn off updates, telemetry and the like. Without a proxy and name lookup, the rest reaches no host either.
 
-// Playwright turns off updates, telemetry and the like. Without a proxy and name lookup, the rest reaches no host either.
-
-/** @param {Host} host */
-async function launchChromium(host) {
-    return withPlaywright(await chromium.launch({
-        executablePath: process.env.EVB_TEST_CHROMIUM ?? host.findProgram('chromium', 'chromium-browser', 'google-chrome'),
+/** @type {(host: Host) => Promise<Browser>} */
+async function launchChromium({ findProgram, deadlineMs }) {
+    const browser = await chromium.launch({
+        executablePath: process.env.EVB_TEST_CHROMIUM ?? findProgram('chromium', 'chromium-browser', 'google-chrome'),
         chromiumSandbox: process.getuid?.() !== 0,
         args: ['--disable-background-networking', '--disable-quic', '--no-proxy-server',
             '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'],
-    }), host);
+    });
+    return {
+        async open(url) {
+            const page = await browser.newPage({ ignoreHTTPSErrors: true });
+            page.setDefaultTimeout(deadlineMs);
+            await page.goto(url);
+            return {
+                evaluate: (script) => page.evaluate(script),
+                click: (selector) => page.click(selector),
+                close: () => page.close(),
+            };
+        },
+        close: () => browser.close(),
+    };
 }
 
-/** @param {Host} host */
-async function launchFirefox(host) {
-    return withPlaywright(await firefox.launch({
-        channel: 'moz-firefox', // an unpatched Firefox, through WebDriver BiDi
-        executablePath: process.env.EVB_TEST_FIREFOX ?? host.findProgram('firefox-esr', 'firefox'),
-        firefoxUserPrefs: {
+/**
+ * Playwright sends commands that Firefox ESR does not know.
+ * @type {(host: Host) => Promise<Browser>}
+ */
+async function launchFirefox({ findProgram, deadlineMs }) {
+    const browser = await puppeteer.launch({
+        browser: 'firefox',
+        executablePath: process.env.EVB_TEST_FIREFOX ?? findProgram('firefox-esr', 'firefox'),
+        acceptInsecureCerts: true,
+        timeout: deadlineMs,
+        extraPrefsFirefox: {
             'network.captive-portal-service.enabled': false,
             'network.connectivity-service.enabled': false,
             'network.dns.disabled': true,
             'network.proxy.type': 0,
             'network.trr.mode': 5,
         },
-    }), host);
+    });
+    return {
+        async open(url) {
+            const context = await browser.createBrowserContext();
+            const page = await context.newPage();
+            page.setDefaultTimeout(deadlineMs);
+            await page.goto(url);
+            return {
+                evaluate: (script) => page.evaluate(script),
+                async click(selector) {
+                    await page.bringToFront(); // a locator waits for frames, which a hidden page does not get
+                    await page.locator(selector).click();
+                },
+                close: () => context.close(),
+            };
+        },
+        close: () => browser.close(),
+    };
 }
 
 /**
