@@ -778,6 +778,7 @@ const showsWhatAStoppedDurableKeeps = () => runApart('stopped', async (keys) => 
     await shows('#findings li', /without a holder: ledger \(no backlog; keeps about [\d.]+ MiB of the history\)/);
     publish('shop', 'order.placed', 1, ...keys);
     await shows('#findings li', /ledger \(up to 61 events and \d.* behind; keeps about [\d.]+ MiB of the history\)/);
+    await shows('#totals .chart', /^Backlog≤ 61/);
 });
 
 const findsBackslashesAndQuotes = () => runApart('escapes', async (keys) => {
@@ -1184,7 +1185,7 @@ const publishesOnceInAnOutage = () => runWithoutAdmin(async (store) => {
     await page.fill('#event [name=type]', 'order.buffered');
     await page.keyboard.press('Enter');
     equal(await page.locator('#event :enabled').count(), 0);
-    await shows('#publish-what:not(.error)', /^Buffered order\.buffered at .*do not publish it again/);
+    await shows('#publish-what:not(.error)', /^Buffered order\.buffered at .*unless it stops first/);
     await fitsAt(400);
     await page.route('**/publish?*', (route) => route.abort(), { times: 1 });
     await page.click('#event button');

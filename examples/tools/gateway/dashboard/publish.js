@@ -55,9 +55,10 @@ async function submit(type) {
             throw error;
         if (error.message.includes('Redis has not confirmed it in time'))
             report(`Buffered ${type} at ${time(began)}. The gateway sends it once Redis responds, ` +
-                `so do not publish it again. Id: ${id}`);
+                `unless it stops first. Search the history before you publish it again. Id: ${id}`);
         else
-            report(`No confirmation: ${error.message}. ${type} may still be stored; another attempt keeps its id, ${id}`, true);
+            report(`No confirmation: ${error.message}. ${type} may still be stored. ` +
+                `Search the history before you publish it again. Id: ${id}`, true);
     }
 }
 
