@@ -55,6 +55,13 @@ static void locate(struct flow_step *step, const char *envelope)
         step->published_us = step->ms * 1000;
 }
 
+int64_t flow_publication_us(evbus_event *event)
+{
+    struct flow_step step = {.event = event};
+    locate(&step, NULL);
+    return step.published_us;
+}
+
 /* A dead job may be attached to its letter, which has another timestamp. */
 static void date_by_job(struct flow_step *step, const json_t *job)
 {

@@ -34,6 +34,8 @@ struct flow { /* zeroed: empty */
     bool failed;     /* something was left out for lack of memory */
 };
 
+/* The `published_us` of an event on its own. */
+int64_t flow_publication_us(evbus_event *event);
 /* `envelope` is the JSON that the event was parsed from, which has its position, or NULL. */
 void flow_add_event(struct flow *flow, evbus_event *event, const char *envelope);
 /* Attaches a job of evbus_jobs_json() to its event. If `may_add`, a missing event is taken from the

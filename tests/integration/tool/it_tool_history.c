@@ -482,6 +482,25 @@ START_TEST(trace_starts_when_a_scheduled_event_was_run)
 }
 END_TEST
 
+START_TEST(list_shows_when_a_scheduled_event_was_run)
+{
+    evbus *store = start_service("store", "group=stock", fail_job);
+    program_free(run(0, NULL, "pub", "--delay=3h", "--id=early", "order.new", "1", NULL));
+    ck_assert_int_eq(evbus_job_run(store, "order.new id=early", suite_patience(20000)), 1);
+    await_job(store, "state=retrying");
+    program_free(run(0, NULL, "pub", "--wait", "--delay=2h", "order.held", "2", NULL));
+
+    struct program *past = run(0, NULL, "history", "--type=order.new", NULL);
+    struct program *waiting = run(0, NULL, "history", "--waiting", NULL);
+    contains(past->out, "Z order.new 1\n");
+    contains(waiting->out, "Z order.held 2\n");
+    ck_assert_str_lt(past->out, waiting->out);
+    program_free(past);
+    program_free(waiting);
+    bus_end(store);
+}
+END_TEST
+
 START_TEST(refused)
 {
     server_command(server, "ACL SETUSER default -eval");
@@ -606,6 +625,7 @@ int main(int argc, char **argv)
     tcase_add_test(live, stored);
     tcase_add_test(live, trace_shows_branches_and_jobs);
     tcase_add_loop_test(live, trace_starts_when_a_scheduled_event_was_run, 0, 2);
+    tcase_add_test(live, list_shows_when_a_scheduled_event_was_run);
     tcase_add_test(live, refused);
     tcase_add_test(live, more_than_the_newest);
     tcase_add_test(live, sub_exits_at_the_end);
