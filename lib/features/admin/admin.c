@@ -87,6 +87,8 @@ static int refused(const struct evb_admin *call, const char *error)
         return evb_fail(EVBUS_ENOTSUP, "%s: %.200s", call->what, error);
     if (evb_error_is(error, EVB_ERROR_RETRY))
         return evb_fail(EVBUS_EAWAY, "%s right now: %.200s", call->what, error);
+    if (evb_error_is(error, EVB_ERROR_DATABASE))
+        return evb_fail(EVBUS_EDENIED, "%s: %s", call->what, EVB_REMEDY(error, NULL));
     if (evb_error_is(error, EVB_ERROR_DENIED))
         return evb_fail(EVBUS_EDENIED, "%s: the user needs +eval +evalsha %s and ~%s* (%.200s)",
                         call->what, call->rights,

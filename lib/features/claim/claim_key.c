@@ -166,6 +166,8 @@ static int refused(const struct evbus *bus, const char *error)
     evb_claims_name_rights(bus, rights, sizeof rights);
     if (evb_redis_has_several_masters(&bus->partition->redis))
         return evb_fail(EVBUS_ENOTSUP, "nothing can be claimed: %.200s", error);
+    if (evb_error_is(error, EVB_ERROR_DATABASE))
+        return evb_fail(EVBUS_EDENIED, "Redis refuses claims: %s", EVB_REMEDY(error, NULL));
     if (evb_error_is(error, EVB_ERROR_DENIED))
         return evb_fail(EVBUS_EDENIED, "Redis refuses claims: the user needs %s (%.200s)", rights,
                         error);

@@ -17,6 +17,8 @@ void evb_claims_explain(const struct evbus *bus, const char *error, char *out, s
     evb_claims_name_rights(bus, rights, sizeof rights);
     if (evb_redis_has_several_masters(&bus->partition->redis))
         snprintf(out, room, "%s", EVB_CLAIMS_NEED_CLUSTER);
+    else if (evb_error_is(error, EVB_ERROR_DATABASE))
+        snprintf(out, room, "%s", EVB_REMEDY(error, NULL));
     else if (evb_error_is(error, EVB_ERROR_DENIED))
         snprintf(out, room, "the user needs %.200s (%.200s)", rights, error);
     else

@@ -153,6 +153,9 @@ static int refused(const struct evb_history *history, const char *error)
     if (!evb_error_is(error, EVB_ERROR_DENIED))
         return evb_fail(EVBUS_EREMOTE, "Redis refuses to read the history: %.200s%s", error,
                         hint(bus));
+    if (evb_error_is(error, EVB_ERROR_DATABASE))
+        return evb_fail(EVBUS_EDENIED, "the history may not be read: %s%s", EVB_REMEDY(error, NULL),
+                        hint(bus));
     return evb_fail(EVBUS_EDENIED,
                     "the history may not be read: the user needs +eval +evalsha +xrevrange%s "
                     "and ~%s* (%.200s)%s",

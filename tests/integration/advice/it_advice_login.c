@@ -273,6 +273,30 @@ START_TEST(denied_database_is_named)
 }
 END_TEST
 
+static void expect_database_error(bool has_failed)
+{
+    ck_assert(has_failed);
+    ck_assert_int_eq(evbus_last_code(), EVBUS_EDENIED);
+    expect_text(evbus_last_error(), "redis.db");
+    expect_no_text(evbus_last_error(), "needs +");
+}
+
+START_TEST(calls_name_the_denied_database)
+{
+    struct server *server = start_with_one_database();
+    if (!server)
+        return;
+    int timeout_ms = suite_patience(20000);
+    evbus *bus = evbus_open_env(NULL, "log.stderr=no");
+    ck_assert_int_eq(evbus_wait_connected(bus, timeout_ms), 0);
+    expect_database_error(!evbus_groups_json(bus, NULL, timeout_ms));
+    expect_database_error(!evbus_history(bus, "source=redis", timeout_ms));
+    expect_database_error(evbus_claim(bus, "order", 1000, timeout_ms) < 0);
+    bus_end(bus);
+    server_free(server);
+}
+END_TEST
+
 START_TEST(denied_database_is_a_warning_without_history)
 {
     struct server *server = start_with_one_database();
@@ -298,6 +322,7 @@ int main(int argc, char **argv)
     suite_add_loop(suite, NULL, doctor_demands_no_unused_command, 120, EVB_COUNT(setups));
     suite_add(suite, NULL, doctor_checks_permissions_in_the_selected_database, 120);
     suite_add_loop(suite, NULL, denied_database_is_named, 120, 4);
+    suite_add(suite, NULL, calls_name_the_denied_database, 120);
     suite_add(suite, NULL, denied_database_is_a_warning_without_history, 120);
     return suite_run(suite, argc, argv);
 }
