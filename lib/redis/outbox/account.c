@@ -201,7 +201,7 @@ void evb_account_init(struct evb_account *account, void (*water)(bool high, void
 {
     account->water = water;
     account->user = user;
-    account->window_most = account->burst_most = INT64_MAX;
+    account->window_most = account->burst_events = account->burst_bytes = INT64_MAX;
     evb_list_init(&account->outboxes);
 }
 
@@ -224,7 +224,7 @@ bool evb_account_is_over(const struct evb_account *account)
 void evb_account_check_water(struct evb_account *account)
 {
     int64_t events = atomic_load(&account->owed.events), bytes = atomic_load(&account->owed.bytes);
-    if (events < account->burst_most && atomic_load(&account->holds_outage))
+    if (atomic_load(&account->holds_outage) && !evb_account_has_full_burst(account))
         atomic_store(&account->holds_outage, false);
     bool above = events * 5 >= account->max_events * 4 || bytes / 4 >= account->max_bytes / 5;
     bool below = events * 2 <= account->max_events && bytes <= account->max_bytes / 2;

@@ -52,8 +52,9 @@ static int publish(evbus *bus, int flags)
 static void publish_burst(evbus *bus, atomic_int *is_held)
 {
     bus_hold_loop(bus, is_held);
-    for (int i = 0; i < BURST; i++)
-        must(publish(bus, EVBUS_TRY) > 0);
+    must(publish(bus, EVBUS_TRY) > 0);
+    for (int i = 1; i < BURST; i++)
+        must(publish(bus, EVBUS_NO_WAIT) > 0);
 }
 
 static const struct {
@@ -95,6 +96,44 @@ START_TEST(burst_waits_and_window_is_bounded)
 }
 END_TEST
 
+/* Closing has to send a burst within its timeout, so one of larger events is shorter. */
+static const struct {
+    int size, fewest, most;
+} bursts[] = {{SMALL, BURST, BURST}, {800, 38000, 42000}, {16000, 3900, 4100}};
+
+static int publish_text(evbus *bus, const char *text, int flags)
+{
+    evbus_event *event = evbus_event_new("import.row");
+    must(evbus_event_set_json(event, text, strlen(text)) == 0);
+    int rc = evbus_publish_event(bus, event, flags);
+    evbus_event_unref(event);
+    return rc;
+}
+
+START_TEST(burst_of_larger_events_waits_earlier)
+{
+    static atomic_int is_held;
+    static char data[16001];
+    snprintf(data, sizeof data, "\"%*s\"", bursts[_i].size - 2, "");
+    struct server *server = server_start(NULL);
+    evbus *bus = server_bus(server, "redis.ping.timeout", "60s", NULL);
+    expect_connected(bus, SOON);
+    bus_hold_loop(bus, &is_held);
+    int count = 0;
+    while (publish_text(bus, data, EVBUS_TRY) > 0)
+        count++;
+    ck_assert_int_ge(count, bursts[_i].fewest);
+    ck_assert_int_le(count, bursts[_i].most);
+
+    ck_assert_int_gt(publish_text(bus, data, 0), 0); /* a stall may use the whole outbox */
+    ck_assert_int_gt(publish_text(bus, data, EVBUS_TRY), 0);
+    server_free(server);
+    is_held = 0;
+    ck_assert_int_lt(evbus_close(bus, 1), 0);
+    evbus_free(bus);
+}
+END_TEST
+
 /* The outage has ended, and Redis refuses the events. */
 START_TEST(backlog_of_an_outage_delays_no_call)
 {
@@ -118,6 +157,7 @@ int main(int argc, char **argv)
     Suite *suite = suite_create("outbox capacity");
     suite_add(suite, "small_events_outlast_an_outage", small_events_outlast_an_outage, 100);
     suite_add_loop(suite, NULL, burst_waits_and_window_is_bounded, 100, 4);
+    suite_add_loop(suite, NULL, burst_of_larger_events_waits_earlier, 100, 3);
     suite_add(suite, NULL, backlog_of_an_outage_delays_no_call, 100);
     return suite_run(suite, argc, argv);
 }
