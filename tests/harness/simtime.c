@@ -26,10 +26,16 @@ static void advance_to(int64_t us)
         ;
 }
 
+#if defined(__SANITIZE_THREAD__) || __has_feature(thread_sanitizer)
+enum { SANITIZER_THREADS = 1 }; /* it starts at a fork, or before the program's second thread */
+#else
+enum { SANITIZER_THREADS = 0 };
+#endif
+
 static bool has_one_thread(void)
 {
     struct stat tasks;
-    return stat("/proc/self/task", &tasks) == 0 && tasks.st_nlink == 2 + 1;
+    return stat("/proc/self/task", &tasks) == 0 && tasks.st_nlink <= 2 + 1 + SANITIZER_THREADS;
 }
 
 void simtime_start(void)
