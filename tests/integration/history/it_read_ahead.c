@@ -1,4 +1,5 @@
 /* it_read_ahead.c - a distant reader requests more than fits into its queue, and keeps the rest. */
+#include "base/minmax.h"
 #include "features/replay/replay_state.h"
 #include "harness/bus.h"
 #include "harness/middle.h"
@@ -143,8 +144,14 @@ START_TEST(a_fast_consumer_has_more_in_flight_than_its_queue_holds)
 {
     if (server_skip_in_cluster("the slow link leads to one server"))
         return;
-    begin(10 * TRIP_US, "size=300");
-    ck_assert_int_gt(read_all(), 2 * QUEUE_SIZE);
+    begin(50 * TRIP_US, "size=300"); /* on such a link, 600 events a second count as fast */
+    while (kept + in_flight <= 2 * QUEUE_SIZE) {
+        ck_assert_int_lt(newest, EVENTS);
+        take_until(newest + QUEUE_SIZE / 3);
+        look();
+    }
+    events = evb_min(newest + 4 * QUEUE_SIZE, EVENTS);
+    read_all();
     end();
 }
 END_TEST
