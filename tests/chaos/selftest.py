@@ -83,7 +83,8 @@ BASE[BASE.index("d.1 1.1 confirmed durable")] = "d.1 1.1 refused durable"
 # An edit that begins with "-" removes the lines that contain the rest. Any other edit adds a line.
 ROLLBACK = ["journal 2.5 outage", "journal 2.5 cut", "journal 3.5 kept 0 2000-1", "journal 3.6 silent",
             "journal 4 replaced kill", "journal 4.5 repaired"]
-HELD_TWICE = ["-group p.1:"] + call("c.1", 12, "group", 1) + call("d.1", 12.2, "group", 1) + call("c.1", 13, "group", 2)
+HELD_TWICE = ["-group p.1:", *call("c.1", 12, "group", 1), *call("d.1", 12.2, "group", 1),
+              *call("c.1", 13, "group", 2)]
 SILENTLY_LOST = ROLLBACK + ["-stored p.1:2"]
 LOST = SILENTLY_LOST + [gap(2, 4, "rolled-back")]
 NO_WINDOW = ["p.1 0 setting failover.window 0"]
