@@ -95,6 +95,23 @@ static void print_envelope(const struct history *history, evbus_event *event)
         print_json(stdout, event);
 }
 
+/* A line keeps the event's timestamp, which scripts rely on. */
+static void note_early_events(const struct cli *cli, const evbus_list *list)
+{
+    for (int i = 0; i < evbus_list_count(list); i++) {
+        evbus_event *event = evbus_list_at(list, i);
+        char text[PRINT_TIME_ROOM];
+        int64_t us = flow_publication_us(event);
+        if (us == evbus_event_time_us(event) || !print_time_text(text, us / 1000))
+            continue;
+        cli_note(cli,
+                 "%s is a due time, or from a clock that is ahead: the event was published at %s. "
+                 "With --json, each position begins with that time",
+                 evbus_event_timestamp(event), text);
+        return;
+    }
+}
+
 /* Oldest first, as a log is read. */
 static int print_list(const struct cli *cli, const struct history *history, const evbus_list *list)
 {
@@ -105,6 +122,8 @@ static int print_list(const struct cli *cli, const struct history *history, cons
         else
             print_line(stdout, evbus_list_at(list, i), cli->colour);
     }
+    if (!cli->json && !history->waiting)
+        note_early_events(cli, list);
     bool has_default_limit = count == LIMIT && !history->limit && !history->since;
     if (history->waiting &&
         (history->limit ? count == cli_number(history->limit) : has_default_limit))

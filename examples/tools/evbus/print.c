@@ -1,6 +1,5 @@
 /* print.c - one event as one line. Main thread. */
 #include "print.h"
-#include "flow.h"
 #include "output.h"
 #include <errno.h>
 #include <stdlib.h>
@@ -234,20 +233,11 @@ void print_format(FILE *out, const char *format, evbus_event *event)
 
 /* ---- the other two forms ---- */
 
-/* A scheduled event's timestamp is its due time, even if it was run early. */
-static void print_publication(FILE *out, evbus_event *event)
-{
-    char text[PRINT_TIME_ROOM];
-    int64_t us = flow_publication_us(event);
-    bool is_early = us != evbus_event_time_us(event) && print_time_text(text, us / 1000);
-    print_text(out, is_early ? text : evbus_event_timestamp(event));
-}
-
 void print_line(FILE *out, evbus_event *event, bool colour)
 {
     if (colour)
         fprintf(out, "\033[2m");
-    print_publication(out, event);
+    print_text(out, evbus_event_timestamp(event));
     fprintf(out, colour ? "\033[0m \033[1;36m" : " ");
     print_text(out, evbus_event_type(event));
     fprintf(out, colour ? "\033[0m " : " ");

@@ -494,7 +494,10 @@ START_TEST(list_shows_when_a_scheduled_event_was_run)
     struct program *waiting = run(0, NULL, "history", "--waiting", NULL);
     contains(past->out, "Z order.new 1\n");
     contains(waiting->out, "Z order.held 2\n");
-    ck_assert_str_lt(past->out, waiting->out);
+    ck_assert_str_gt(past->out, waiting->out);
+    contains(past->err, "is a due time");
+    ck_assert_str_lt(strstr(past->err, "published at ") + strlen("published at "), waiting->out);
+    ck_assert_str_eq(waiting->err, "");
     program_free(past);
     program_free(waiting);
     bus_end(store);
