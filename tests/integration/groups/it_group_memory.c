@@ -262,7 +262,7 @@ static long long count_copies(void)
 /* The history is nearly as large as a short memory allows, and the member takes no jobs. */
 START_TEST(copies_leave_the_last_eighth_to_other_writes)
 {
-    enum { LARGE = 128 * MIB, EARLIER = 29 };
+    enum { LARGE = 128 * MIB, EARLIER = 31 };
     server_command(server, "CONFIG SET maxmemory %d", LARGE);
     publish_mib("job.a", EARLIER);
     server_command(server, "SETRANGE other %d x", 36 * MIB);

@@ -17,6 +17,13 @@ static struct server *server;
 static evbus *bus;
 static atomic_int gate; /* 0: the handler was not entered, 1: it holds the loop, 2: it may go */
 
+/* At any scale, more than the outbox holds. */
+static int event_count(void)
+{
+    int count = suite_scaled(EVENTS);
+    return count > EVENTS / 5 ? count : EVENTS / 5;
+}
+
 static int hold_the_loop(evbus_sub *sub, evbus_event *event, void *user)
 {
     int entered = 0;
@@ -34,8 +41,8 @@ static void expect_growth(const char *what, long before_kib, int limit_mib)
 {
     double growth = (double)(process_peak_kib() - before_kib) / 1024.0;
     double allowed = limit_mib * 1.25 + 4;
-    printf("figure: %d MB, %s: RSS grew by %.1f MiB at most, %.1f allowed\n",
-           suite_scaled(EVENTS) / 1000, what, growth, allowed);
+    printf("figure: %d MB, %s: RSS grew by %.1f MiB at most, %.1f allowed\n", event_count() / 1000,
+           what, growth, allowed);
     if (suite_sanitized())
         suite_skip("%s: memory is not judged under a sanitizer", what);
     else
@@ -63,7 +70,7 @@ static evbus_event *large_event(int number)
 
 static void publish_all(int flags)
 {
-    for (int n = 1; n <= suite_scaled(EVENTS); n++) {
+    for (int n = 1; n <= event_count(); n++) {
         evbus_event *event = large_event(n);
         int sent = evbus_publish_event(bus, event, flags);
         ck_assert_msg(sent > 0 || sent == EVBUS_EPARTIAL, "%s", evbus_last_error());
@@ -157,7 +164,7 @@ START_TEST(loop_stalled_for_10_seconds)
         evbus_publish(bus, "hold", "\"0123456789012345678901234567890123456789\"");
     flood_from_outside();
     expect_growth("loop stalled", before, OUTBOX_MIB + QUEUE_MIB + RESERVE_MIB);
-    ck_assert_int_eq(atomic_load(&seen), suite_scaled(EVENTS)); /* inline ones notice nothing */
+    ck_assert_int_eq(atomic_load(&seen), event_count()); /* inline ones notice nothing */
     ck_assert_int_gt(evbus_sub_stat(slow, "dropped"), 0);
     if (start + 10000000 > now_us())
         nap_us(start + 10000000 - now_us());      /* the fault itself: ten seconds */
@@ -185,7 +192,7 @@ START_TEST(queue_nobody_pulls)
     expect_growth("a queue that nobody pulls", before, QUEUE_MIB + RESERVE_MIB);
     ck_assert_int_gt(evbus_queue_stat(queue, "dropped"), 0);
     ck_assert_int_eq(evbus_queue_stat(queue, "dropped") + evbus_queue_stat(queue, "queued"),
-                     suite_scaled(EVENTS));
+                     event_count());
     evbus_queue_free(queue);
     evbus_unsubscribe(sub);
     close_all();
@@ -199,7 +206,7 @@ START_TEST(batched_while_away)
     open_all(false, _i ? "reject" : "drop-oldest");
     long before = mark();
     int accepted = 0;
-    for (int n = 1; n <= suite_scaled(EVENTS); n++) {
+    for (int n = 1; n <= event_count(); n++) {
         evbus_event *event = event_numbered("t", 0, n, 1000);
         int sent = evbus_publish_event(bus, event, EVBUS_BATCH);
         ck_assert_msg(sent == EVBUS_SENT_BATCH || sent == EVBUS_EFULL, "%s", evbus_last_error());
@@ -217,7 +224,7 @@ START_TEST(batched_while_away)
     ck_assert_int_eq(evbus_stat(bus, "batched_dropped"), 0);
     ck_assert_int_eq(evbus_stat(bus, "outbox_bytes"), 0);
     printf("figure: of %d events %d were accepted, %lld batches sent, %lld evicted\n",
-           suite_scaled(EVENTS), accepted, (long long)evbus_stat(bus, "acked"),
+           event_count(), accepted, (long long)evbus_stat(bus, "acked"),
            (long long)evbus_stat(bus, "evicted"));
     close_all();
 }
