@@ -106,7 +106,7 @@ static void note_early_events(const struct cli *cli, const evbus_list *list)
             continue;
         cli_note(cli,
                  "%s is a due time, or from a clock that is ahead: the event was published at %s. "
-                 "With --json, each position begins with that time",
+                 "For all such times, see the positions in --json",
                  evbus_event_timestamp(event), text);
         return;
     }
