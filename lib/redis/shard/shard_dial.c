@@ -159,6 +159,14 @@ static void explain(const struct evb_redis *redis, const char *why, char *out, s
         evb_fault_append(out, room, " (%s turned on TLS)", set->tls_variable);
 }
 
+/* Most faults hit both connections, and either can be the first to fail. */
+static const char *without_connection_name(const char *text)
+{
+    static const char separator[] = " connection: ";
+    const char *at = strstr(text, separator);
+    return at ? at + strlen(separator) : text;
+}
+
 /* Each reason is a warning once: the `last` address speaks for all, and one shard for all that
  * share its connection. Those may fail for different reasons, so each also remembers its own. */
 static void log_loss(struct evb_redis *redis, enum evb_redis_state was, bool last, int error,
@@ -166,14 +174,15 @@ static void log_loss(struct evb_redis *redis, enum evb_redis_state was, bool las
 {
     struct evb_trunks *trunks = redis->set.trunks;
     bool begins = !trunks && (was == EVB_REDIS_READY || redis->backoff.attempts == 0);
-    bool is_known = !strcmp(text, redis->told) || (trunks && !strcmp(text, trunks->told));
+    const char *reason = without_connection_name(text);
+    bool is_known = !strcmp(reason, redis->told) || (trunks && !strcmp(reason, trunks->told));
     bool news = begins || (last && !is_known);
     int repeated = trunks ? EVBUS_LOG_DEBUG : EVBUS_LOG_INFO;
     evb_client_report(redis->client, news ? EVB_LOG_OUTAGE : repeated, error, text);
     if (news || last)
-        snprintf(redis->told, sizeof redis->told, "%s", text);
+        snprintf(redis->told, sizeof redis->told, "%s", reason);
     if (news && trunks)
-        snprintf(trunks->told, sizeof trunks->told, "%s", text);
+        snprintf(trunks->told, sizeof trunks->told, "%s", reason);
 }
 
 static bool has_untried_password(const struct evb_redis *redis, int error)
